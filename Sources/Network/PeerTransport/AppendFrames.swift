@@ -4,13 +4,13 @@ internal import MartletRaftProto
 package import NIOCore
 package import RaftCore
 
-/// The frames of the append stream ("msgAppV2"). A short frame omits what follows from the one before it: sender,
-/// receiver, term and previous index. Format: docs/formats/peer.md.
+/// The frame types of the append stream (etcd's "msgAppV2"). A short frame omits the fields that follow from the
+/// previous frame: sender, receiver, term and previous index. Format: docs/formats/peer.md.
 private enum AppendFrame {
     static let heartbeat: UInt8 = 0
     static let entries: UInt8 = 1
     static let message: UInt8 = 2
-    /// The smallest encoded entry, with its length.
+    /// The size in bytes of the smallest encoded entry, including its length field.
     static let smallestEntry = 8
 }
 
@@ -19,7 +19,7 @@ private struct AppendPosition: Equatable {
     var term = Term.zero
     var index = LogIndex.zero
 
-    /// Where the next append continues if it is an ordinary one.
+    /// Creates the position after `message`, at which the next ordinary append continues.
     init(after message: Message) {
         term = message.term
         index = message.entries.last?.index ?? message.index
@@ -27,7 +27,7 @@ private struct AppendPosition: Equatable {
 
     init() {}
 
-    /// Whether a message carries nothing but what the position and its entries say.
+    /// Returns whether the message continues at this position, so that a short frame can carry it.
     func isContinued(by message: Message) -> Bool {
         index == message.index && term == message.logTerm && message.logTerm == message.term
     }
@@ -70,7 +70,8 @@ package struct AppendFrameEncoder {
     }
 }
 
-/// Reads the append stream of one connection, however it is cut into pieces. After an error it must not be used again.
+/// Decodes the append stream of one connection, which may arrive in pieces of any size. The decoder must not be used
+/// again after an error.
 package struct AppendFrameDecoder {
     private var position = AppendPosition()
     private let from: MemberID
@@ -78,7 +79,7 @@ package struct AppendFrameDecoder {
     /// The short frame that is being read.
     private var partial: Partial?
 
-    /// No log reaches this index; raft refuses it, too.
+    /// An upper bound for log indexes. No real log reaches it, and raft refuses such indexes too.
     private static let indexLimit = LogIndex(1 << 62)
 
     private struct Partial {
@@ -120,14 +121,15 @@ package struct AppendFrameDecoder {
         }
     }
 
-    /// The bytes that `buffer` must have for ``decode(_:_:)`` to go on, as far as those that it has left tell.
+    /// Returns how many bytes `buffer` must hold for ``decode(_:_:)`` to make progress, judging by the bytes that it
+    /// has left undecoded.
     package func bytesNeeded(in buffer: ByteBuffer) -> Int {
         if let partial { return partial.remaining > 0 ? buffer.bytesOfFrame(lengthAt: 0) : 8 }
         let isMessage: Bool = buffer.getInteger(at: buffer.readerIndex) == AppendFrame.message
         return isMessage ? buffer.bytesOfFrame(lengthAt: 1) : 9
     }
 
-    /// The next message, or nil when it is incomplete.
+    /// Reads a frame that holds a full message. Returns nil if the frame is incomplete.
     private mutating func readMessage(_ buffer: inout ByteBuffer) throws(StreamError) -> Message? {
         guard let count = buffer.getInteger(at: buffer.readerIndex + 1, as: UInt64.self) else { return nil }
         guard count <= UInt64(PeerLimits.messageBytes) else { throw .frameTooLarge(count) }
@@ -138,7 +140,7 @@ package struct AppendFrameDecoder {
             throw .unexpectedType(message.type)
         }
         position = AppendPosition(after: message)
-        // Far below the largest number, so that counting up cannot overflow.
+        // Keep the index far below the largest integer, so that adding entries to it cannot overflow.
         guard position.index < Self.indexLimit else { throw .indexOutOfRange(position.index) }
         return message
     }
@@ -174,7 +176,7 @@ package struct AppendFrameDecoder {
 }
 
 extension Entry {
-    /// Reads an entry of `count` bytes that are there; its data is copied once.
+    /// Reads an entry of `count` bytes, which `buffer` must hold in full. The entry's data is copied once.
     init(reading count: Int, from buffer: inout ByteBuffer) throws(WireError) {
         self.init(term: .zero, index: .zero)
         let position = try decodeHeader(0..<count, of: buffer.readableBytesUInt8Span)

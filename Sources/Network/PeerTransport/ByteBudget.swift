@@ -1,4 +1,4 @@
-/// Bytes that several connections may hold together.
+/// Limits the total number of bytes that several connections hold.
 package struct ByteBudget {
     private let limit: Int
     package private(set) var held = 0
@@ -6,7 +6,7 @@ package struct ByteBudget {
     package init(limit: Int) { self.limit = limit }
 
     /// Counts bytes until they are released with ``release(_:)``.
-    /// - Returns: false when there is no room; nothing is counted then.
+    /// - Returns: false if the bytes would exceed the limit. Nothing is counted then.
     package mutating func reserve(_ bytes: Int) -> Bool {
         guard bytes <= limit - held else { return false }
         held += bytes

@@ -9,14 +9,14 @@ package struct CallFrame: Equatable, Sendable {
     }
 
     package enum Content: Equatable, Sendable {
-        /// The ID of the lease or of the learner.
+        /// A call, with the ID of the lease or of the learner that it concerns.
         case call(UInt64)
-        /// What the call's HTTP route would respond.
+        /// An answer, with the status and body that the call's HTTP route would return.
         case answer(status: UInt16, body: [UInt8])
     }
 
     package var kind: Kind
-    /// Chosen by the follower, and returned with the answer.
+    /// The number that matches an answer to its call. The follower chooses it, and the leader returns it.
     package var number: UInt64
     package var content: Content
 
@@ -44,7 +44,7 @@ package struct CallFrame: Equatable, Sendable {
         }
     }
 
-    /// The frames of a message; nil if one is truncated, or of an unknown kind.
+    /// Decodes the frames in a message's context. Returns nil if a frame is truncated or of an unknown kind.
     package static func decode(_ bytes: [UInt8]) -> [CallFrame]? {
         var rest = bytes[...]
         func take(_ count: Int) -> ArraySlice<UInt8>? {
@@ -71,8 +71,8 @@ package struct CallFrame: Equatable, Sendable {
 }
 
 extension Message {
-    /// A message that carries frames. Raft's own responses of this type have a term and an entry, so a program that
-    /// does not know the frames drops it.
+    /// Creates a `MsgReadIndexResp` that carries call frames in its context. Raft's own responses of this type have a
+    /// term and an entry, so a member that does not know call frames drops the message.
     package init(callFrames: [UInt8], from: MemberID, to: MemberID) {
         self.init(type: .readIndexResponse, to: to, from: from, context: callFrames)
     }

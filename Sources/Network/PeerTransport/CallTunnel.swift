@@ -4,24 +4,27 @@ internal import MartletMemberCore
 internal import NIOCore
 internal import RaftCore
 
-/// Forwarded calls to and from one Martlet. They travel on raft's streams, so they need no connection of their own.
-/// Each takes the stream that is nearly empty in its direction: calls the append stream, since the other one carries a
-/// follower's proposals, and answers the general stream. Used on its event loop only.
+/// Carries forwarded client calls, and their answers, to and from one Martlet peer. They travel on raft's streams, so
+/// they need no connection of their own. Each uses the stream that is nearly idle in its direction: calls use the
+/// append stream, because the general stream carries a follower's proposals, and answers use the general stream. Used
+/// on its event loop only.
 final class CallTunnel {
-    /// The leader answers a lease request within a second. One that has no answer a second later counts as lost.
+    /// The time after which an unanswered lease request counts as lost. The leader answers within one second, and
+    /// another second is allowed on top.
     private static let answerTimeout: TimeAmount = .seconds(2)
-    /// Frames gather for this time while each message takes a post, so that they do not crowd out raft's.
+    /// How long frames are batched while no stream is open and each message needs its own POST. The batching keeps them
+    /// from crowding out raft's messages.
     private static let postInterval: TimeAmount = .milliseconds(100)
     /// The status of an answer that is too long for the tunnel.
     private static let tooLarge: UInt16 = 413
 
     private unowned let core: TransportCore
     private let peer: MemberID
-    /// The frames that are not sent yet.
+    /// The encoded frames of calls and of answers that have not been sent yet.
     private var calls: [UInt8] = []
     private var answers: [UInt8] = []
     private var isFlushDue: Bool = false
-    /// Lease requests without an answer, by number. The member bounds them.
+    /// The lease requests that await an answer, by number. The member limits how many there are.
     private var awaited: [UInt64: (request: ForwardedLeaseRequest, due: NIODeadline)] = [:]
     /// The numbers of promotions without an answer.
     private var promotions: Set<UInt64> = []
@@ -46,7 +49,8 @@ final class CallTunnel {
         queue(CallFrame(.promotion, number: promotion.number, .call(promotion.learner.rawValue)))
     }
 
-    /// A stream has ended, perhaps with calls or answers in it: the member sends its requests again.
+    /// Gives up on all unanswered calls, because a stream has ended and may have lost them. The member retries the
+    /// lease requests, and the promotions fail with a timeout.
     func retryAll() {
         retry(dueBy: .distantFuture)
         for number in exchange(&promotions, with: []) { core.report(.promoted(number: number, .timeout)) }
@@ -67,7 +71,8 @@ final class CallTunnel {
         }
     }
 
-    /// - Returns: what to report about a lease request, if anything.
+    /// Handles the leader's answer to a call.
+    /// - Returns: the result to report to the member for a lease request, or nil if there is none to report.
     private func answered(
         _ frame: CallFrame, status: UInt16, body: [UInt8]
     ) -> (number: UInt64, answer: LeaseResponse?)? {
@@ -82,11 +87,12 @@ final class CallTunnel {
             return nil
         }
         let answer = LeaseResponse(status: Int(status), body: body, to: LeaseRequest(kind, of: .none))
-        // A late answer still counts, or none would over a slow link. A late refusal has been reported as a loss.
+        // Accept an answer that arrives after its timeout, or no request would succeed over a slow link. Drop a late
+        // refusal, because its request has already been reported as lost.
         return answer == nil && request == nil ? nil : (frame.number, answer)
     }
 
-    // MARK: Both
+    // MARK: Follower and leader
 
     func receive(_ frames: [CallFrame]) {
         var calls: [(frame: CallFrame, request: LeaseRequest)] = []
@@ -101,7 +107,7 @@ final class CallTunnel {
                 calls.append((frame, request))
             case (.call(let id), nil):
                 core.endpoints.promote(String(id)) { [weak self] in
-                    // The follower does not read the list of members.
+                    // Omit the body of a success: it is the member list, which the follower does not read.
                     self?.answer(frame, status: $0.status, body: $0.status == 200 ? [] : $0.body)
                 }
             }

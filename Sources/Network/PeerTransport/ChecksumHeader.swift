@@ -2,8 +2,8 @@ package import Base
 internal import MartletBackend
 package import MartletIntegrity
 
-/// The apply checksums that Martlet members exchange in addition to etcd's protocol, in a header of the response to a
-/// probe that requests it. Format: docs/formats/peer.md.
+/// The HTTP header in which Martlet members exchange their apply checksums, as an extension of etcd's protocol. A
+/// member adds it to the response to a probe that requests it. Format: docs/formats/peer.md.
 package struct ChecksumHeader: Equatable, Sendable {
     package var cluster: ClusterID
     package var member: MemberID
@@ -15,12 +15,12 @@ package struct ChecksumHeader: Equatable, Sendable {
         self.checksums = checksums
     }
 
-    /// The value of the same header in the request.
+    /// The value that a probe sends in this header to request the checksums.
     static let request = String(ApplyChecksum.version)
 
     private static let quarantine = "quarantine"
 
-    /// `1 da3057c806f95c7e 8e9e05c52164694d 2741 3000=f5a2b3c 4000=9e107d9d`.
+    /// The header's value, such as `2 da3057c806f95c7e 8e9e05c52164694d 2741 3000=f5a2b3c 4000=9e107d9d`.
     package var text: String {
         var text = "\(ApplyChecksum.version) \(cluster) \(member) \(checksums.origin)"
         if checksums.isQuarantined { text += " \(Self.quarantine)" }
@@ -28,7 +28,7 @@ package struct ChecksumHeader: Equatable, Sendable {
         return text
     }
 
-    /// Nil for text that is not in the format of this version.
+    /// Parses the header's value. Returns nil if it is not in the format of this checksum version.
     package init?(_ text: String) {
         var parts = text.split(separator: " ", omittingEmptySubsequences: false)
         let isQuarantined = parts.count > 4 && parts[4] == Self.quarantine

@@ -1,11 +1,12 @@
 package import NIOCore
 package import NIOHTTP1
 
-// A stream is one response whose body lasts as long as the connection. Once its head has been exchanged, the HTTP
-// handlers would only wrap and unwrap each message: docs/internals/network.md.
+// A raft stream is one HTTP response whose body lasts as long as the connection. Once its head has been exchanged,
+// NIO's HTTP handlers would only wrap and unwrap each message, so the handlers in this file bypass them. See
+// docs/internals/network.md.
 
-/// Sends the body of a stream's response in chunks, bypassing the HTTP handlers. Its place in the pipeline is between
-/// TLS and them.
+/// Sends the body of a stream's response in chunks, bypassing the HTTP handlers. It sits in the pipeline between TLS
+/// and the HTTP handlers.
 package final class ChunkedBodyEncoder: ChannelOutboundHandler {
     package typealias OutboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
@@ -24,8 +25,9 @@ package final class ChunkedBodyEncoder: ChannelOutboundHandler {
     }
 }
 
-/// Passes the body of a stream's response to its receiver, bypassing the HTTP handlers. Its place in the pipeline is
-/// between TLS and them. The response's head goes through them, and so does the body unless ``divert()`` is called.
+/// Passes the body of a stream's response to its receiver, bypassing the HTTP handlers. It sits in the pipeline between
+/// TLS and the HTTP handlers. The response's head goes through those handlers, and so does the body unless ``divert()``
+/// is called.
 package final class ChunkedBodyDecoder: ChannelInboundHandler {
     package typealias InboundIn = ByteBuffer
     package typealias InboundOut = ByteBuffer
@@ -58,7 +60,7 @@ package final class ChunkedBodyDecoder: ChannelInboundHandler {
             guard let count = headEnd.find(in: buffer.readableBytesView), let head = buffer.readSlice(length: count)
             else { return context.fireChannelRead(data) }
             state = .passing
-            // The receiver of the head may call `divert()` meanwhile.
+            // The receiver may call `divert()` while it handles the head, which changes `state`.
             context.fireChannelRead(wrapInboundOut(head))
             guard buffer.readableBytes > 0 else { return }
         }
@@ -90,12 +92,12 @@ extension HTTPResponseHead {
     }
 }
 
-/// Finds the empty line behind a response's head, however the head is cut into pieces.
+/// Finds the empty line that ends a response's head, which may arrive in pieces of any size.
 private struct HeadEnd {
-    /// Bytes of "\r\n\r\n" that the head has ended with so far.
+    /// How many bytes of "\r\n\r\n" the input so far ends with.
     private var matched = 0
 
-    /// - Returns: how many of the bytes belong to the head, when it ends within them.
+    /// - Returns: how many of the bytes belong to the head, or nil if the head does not end within them.
     mutating func find(in bytes: ByteBufferView) -> Int? {
         for (offset, byte) in bytes.enumerated() {
             let expected: UInt8 = matched % 2 == 0 ? 0x0D : 0x0A

@@ -1,14 +1,15 @@
 package import NIOCore
 
-/// One chunk of HTTP/1.1's chunked coding (RFC 9112, 7.1), written into a buffer around its data.
+/// Frames data as one chunk of HTTP/1.1's chunked coding (RFC 9112, 7.1), without copying it. Create the writer, write
+/// the data to the buffer, and then call ``finish(_:)``.
 package struct ChunkWriter {
-    /// Eight hexadecimal digits count the 4 GiB that a `ByteBuffer` holds at most.
+    /// The number of hexadecimal digits reserved for the size. Eight cover the 4 GiB that a `ByteBuffer` holds at most.
     private static let digits = 8
     private static let lineEnd: (UInt8, UInt8) = (0x0D, 0x0A)
 
     private let start: Int
 
-    /// Leaves room for the size; the data is written to `out` next.
+    /// Reserves space for the chunk's size. The caller then writes the data to `out`.
     /// - Parameter out: an empty buffer.
     package init(to out: inout ByteBuffer) {
         precondition(out.readableBytes == 0, "a chunk in the middle of a buffer")
@@ -16,7 +17,7 @@ package struct ChunkWriter {
         out.writeRepeatingByte(0, count: Self.digits + 2)
     }
 
-    /// Puts the size before the data, without leading zeros, and the line's end behind it.
+    /// Writes the size, without leading zeros, before the data, and a CRLF after the data.
     /// - Precondition: there is data; a chunk without any would end the body.
     /// - Returns: how many bytes of data there are.
     package consuming func finish(_ out: inout ByteBuffer) -> Int {
@@ -56,13 +57,13 @@ package enum ChunkError: Error, Equatable, CustomStringConvertible {
     }
 }
 
-/// Reads a body in HTTP/1.1's chunked coding (RFC 9112, 7.1), however it is cut into pieces. Extensions and trailers
-/// are ignored. After an error it must not be used again.
+/// Decodes a body in HTTP/1.1's chunked coding (RFC 9112, 7.1), which may arrive in pieces of any size. Extensions and
+/// trailers are ignored. The reader must not be used again after an error.
 package struct ChunkReader {
     private enum State: Equatable {
-        /// In the digits of a size.
+        /// The reader is within the digits of a chunk's size.
         case size(Int, digits: Int)
-        /// In what follows the digits, up to the line's end.
+        /// The reader is between the digits of a chunk's size and the end of that line.
         case restOfSize(Int, length: Int)
         case data(remaining: Int)
         case endOfData(isAfterReturn: Bool)
@@ -70,20 +71,21 @@ package struct ChunkReader {
         case complete
     }
 
-    /// Bytes of extensions of one size, or of all trailers.
+    /// The maximum bytes of one chunk's extensions, or of all trailers together.
     package static let lineLimit = 4096
-    /// Enough for ``PeerLimits`` and the size of a `ByteBuffer`.
+    /// The maximum number of digits in a chunk's size. Eight are enough for ``PeerLimits`` and for any `ByteBuffer`.
     private static let digitLimit = 8
 
     private var state = State.size(0, digits: 0)
 
     package init() {}
 
-    /// The last chunk and the trailers have been read.
+    /// Whether the last chunk and the trailers have been read.
     package var isComplete: Bool { state == .complete }
 
-    /// The next piece of data in `buffer`, which need not be a whole chunk; nil when `buffer` has been read, or the
-    /// body is complete. O(1) but for extensions and trailers; the piece shares the buffer's memory.
+    /// Returns the next piece of data in `buffer`, which need not be a whole chunk. Returns nil when `buffer` is used
+    /// up or the body is complete. The piece shares the buffer's memory, so the call is O(1) except for extensions and
+    /// trailers.
     package mutating func next(_ buffer: inout ByteBuffer) throws(ChunkError) -> ByteBuffer? {
         while true {
             if case .data(let remaining) = state {
@@ -98,7 +100,7 @@ package struct ChunkReader {
         }
     }
 
-    /// A byte outside of data.
+    /// Advances the state by one byte of framing, which is any byte outside a chunk's data.
     private mutating func take(_ byte: UInt8) throws(ChunkError) {
         let isReturn = byte == 0x0D
         let isLineFeed = byte == 0x0A

@@ -12,9 +12,9 @@ package struct ClusterDirectory: Sendable {
     private let timeout: TimeAmount
 
     /// - Parameters:
-    ///   - timeout: for the response of each member.
-    ///   - tls: for members with `https` URLs.
-    ///   - source: the local address of the connections; nil: the system chooses.
+    ///   - timeout: how long to wait for the response of each member.
+    ///   - tls: the TLS configuration for members with `https` URLs.
+    ///   - source: the local address of the connections, or nil to let the system choose.
     package init(eventLoop: any EventLoop, timeout: Duration, tls: ClientTLS? = nil, source: SocketAddress? = nil) {
         connector = PeerConnector(eventLoop: eventLoop, dialTimeout: TimeAmount(timeout), tls: tls, source: source)
         self.timeout = TimeAmount(timeout)
@@ -28,8 +28,9 @@ package struct ClusterDirectory: Sendable {
         return nil
     }
 
-    /// Those of the members that run as a part of this cluster: one of their peer URLs answers with the cluster's ID,
-    /// and with a list that has their own ID. All requests are sent at the same time.
+    /// Returns the members that are running as a part of this cluster. A member qualifies if one of its peer URLs
+    /// answers with the cluster's ID and with a member list that includes the member. All requests are sent at the same
+    /// time.
     package func running(_ members: [ClusterMember], in cluster: ClusterID) -> EventLoopFuture<[ClusterMember]> {
         let answers: [EventLoopFuture<MemberID?>] = members.flatMap { member in
             member.peerURLs.map { url in
@@ -56,8 +57,8 @@ package struct ClusterDirectory: Sendable {
         return try? document.array?.map { try ClusterMember($0) }
     }
 
-    /// Whether this program supports the cluster version.
-    /// - Throws: `IncompatibleCluster` when it does not.
+    /// Checks that this binary supports the cluster version that the other members report.
+    /// - Throws: `IncompatibleCluster` if it does not, or if no member responds.
     package func checkCompatibility(
         with cluster: JoinedCluster, version: SemanticVersion, except own: [String]
     ) async throws(IncompatibleCluster) {
@@ -69,7 +70,7 @@ package struct ClusterDirectory: Sendable {
                     let document = try? JSON.parse(response.body), let text = document["etcdcluster"]?.string
                 else { continue }
                 hasResponse = true
-                // A cluster without a version yet counts as one of the oldest version.
+                // A cluster that has not decided its version yet is accepted, like one of the oldest version.
                 guard let theirs = SemanticVersion(ofPeer: text) else { break }
                 if version.isOlder(than: theirs) || theirs.isOlder(than: Self.oldestVersion) {
                     throw IncompatibleCluster(version: text)
@@ -121,9 +122,9 @@ package struct ClusterDirectory: Sendable {
     }
 }
 
-/// A cluster whose version this program does not support.
+/// The error for a cluster whose version this binary does not support.
 package struct IncompatibleCluster: Error, CustomStringConvertible {
-    /// nil when no member has responded.
+    /// The cluster's version, or nil if no member has responded.
     package var version: String?
 
     package var description: String {

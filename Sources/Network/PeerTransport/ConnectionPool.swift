@@ -3,21 +3,24 @@ internal import NIOHTTP1
 
 /// The connections on which clients' calls are forwarded to one peer over HTTP. Used on its event loop only.
 ///
-/// One connection is opened with the streams and kept by probes. A request takes the first connection that is free, and
-/// never waits for a particular dial: a new connection counts only once it has answered a probe.
+/// One connection is opened together with the raft streams, and kept alive by probes. A request takes the first
+/// connection that is free, and never waits for a particular dial: a new connection is used only once it has answered a
+/// probe.
 final class ConnectionPool {
-    /// Further idle connections are closed before the peer does that, which could cost a request.
+    /// The time after which a surplus idle connection is closed. The pool closes it before the peer does, because a
+    /// close by the peer could lose a request.
     private static let idleTime: TimeAmount = .seconds(3)
 
     private let core: TransportCore
     private let urls: () -> [String]
     private let stream: () -> PeerTarget?
-    /// Selects what is dialled: the stream's address, or one of the URLs. A failed dial moves it on.
+    /// A counter that selects the target to dial: the stream's address, or one of the URLs. A failed dial increments
+    /// it.
     private var attempt: Int = 0
-    /// The one that was used last is at the end.
+    /// The idle connections, with the most recently used at the end.
     private var idle: [Link] = []
     private var busy: [ObjectIdentifier: Link] = [:]
-    /// Those of `busy` that have not answered their first probe.
+    /// The number of connections in `busy` that have not answered their first probe.
     private var opening: Int = 0
     private var waiting: CircularBuffer<Waiting> = CircularBuffer(initialCapacity: 0)
     private var isClosed: Bool = false
@@ -25,7 +28,7 @@ final class ConnectionPool {
     private struct Link {
         var connection: PersistentConnection
         var url: String
-        /// Where the stream reached the peer when this connection was opened.
+        /// The address to which the raft stream was connected when this connection was opened.
         var streamAddress: SocketAddress?
         var idleSince: NIODeadline = .distantPast
     }
@@ -36,14 +39,14 @@ final class ConnectionPool {
         var finish: (Result<ReceivedResponse, any Error>) -> Void
     }
 
-    /// - Parameter stream: where a stream reaches the peer now, if one does.
+    /// - Parameter stream: returns the target to which a raft stream is currently connected, or nil if none is.
     init(_ core: TransportCore, urls: @escaping () -> [String], stream: @escaping () -> PeerTarget?) {
         self.core = core
         self.urls = urls
         self.stream = stream
     }
 
-    /// Whether a request would need no dial.
+    /// Whether the pool has an open connection, so that a request needs no dial.
     var hasConnection: Bool { busy.count > opening || idle.contains { $0.connection.isReady(for: $0.url) } }
 
     /// - Parameter finish: called once, on the event loop.
@@ -53,8 +56,8 @@ final class ConnectionPool {
         dispatch()
     }
 
-    /// Probes or opens the kept connection, and closes those that a burst has left. To be called more often than the
-    /// peer closes idle connections, while it can be reached.
+    /// Keeps one connection alive by probing or opening it, and closes the idle connections left over from a burst.
+    /// While the peer is reachable, call this more often than the peer closes idle connections.
     func keepOne() {
         guard !isClosed else { return }
         while let first = waiting.first, first.deadline <= core.eventLoop.now {
@@ -71,7 +74,7 @@ final class ConnectionPool {
         idle.removeFirst(stale)
     }
 
-    /// Closes all connections. Their requests are dropped, and the waiting ones fail.
+    /// Closes all connections. Requests in flight are dropped without a callback, and waiting requests fail.
     func close() {
         isClosed = true
         closeIdle()
@@ -101,7 +104,8 @@ final class ConnectionPool {
 
     private func takeIdle() -> Link? {
         while let link = idle.popLast() {
-            // When the peer has moved, another cluster may have got its address, and would not know our leases.
+            // Drop a connection to the peer's old address. Another cluster may have that address now, and would not
+            // know this cluster's leases.
             let hasMoved = stream()?.address.map { $0 != link.streamAddress } ?? false
             if !hasMoved, link.connection.isReady(for: link.url) { return link }
             link.connection.close()
@@ -135,7 +139,8 @@ final class ConnectionPool {
             busy[ObjectIdentifier(link.connection)] = nil
             switch result {
             case .success:
-                // A proxy that keeps no connection would have the pool probe for ever.
+                // If the response closed the connection, send the next request on a new one without a probe. Behind a
+                // proxy that keeps no connection open, the pool would otherwise probe forever.
                 if !link.connection.isReady(for: link.url), let next = waiting.popFirst() {
                     use(link, for: next.request, next.finish)
                 } else {
@@ -146,10 +151,10 @@ final class ConnectionPool {
                 finish(result)
                 dispatch()
             case .failure(let error):
-                // The others have likely met the same fate, and each would cost a timeout.
+                // After a timeout the idle connections are probably dead too, and each would cost another timeout.
                 if case PeerFailure.timeout = error, request.method == .POST { closeIdle() }
                 finish(result)
-                // After a failed dial the next one waits for the next request.
+                // After a failed dial, do not dial again until the next request arrives.
                 if !isFirst { dispatch() }
                 if busy.isEmpty { failWaiting(error) }
             }
@@ -166,6 +171,7 @@ final class ConnectionPool {
 /// Where to dial a peer.
 struct PeerTarget {
     var url: String
-    /// The address at which a stream reaches that URL now; nil if its name has to be looked up.
+    /// The address to which a raft stream for `url` is currently connected, or nil if the URL's host has to be
+    /// resolved.
     var address: SocketAddress?
 }

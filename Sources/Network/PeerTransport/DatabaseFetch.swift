@@ -19,7 +19,7 @@ final class DatabaseFetch: ResponseReceiver {
     private var writer: DatabaseWriteBehind?
     private var isComplete = false
 
-    /// Bytes kept of a response that is not a database.
+    /// The number of bytes to keep of an error response's body.
     private static let refusalBytes = 512
 
     /// - Parameter finish: called once, on the event loop, with the path of the durable file.

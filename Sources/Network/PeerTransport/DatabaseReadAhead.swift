@@ -6,38 +6,39 @@ internal import Synchronization
 
 /// The destination of a database that is sent to another member. Called on the event loop.
 package protocol DatabaseWriter: AnyObject {
-    /// Whether the next piece can be written now. When it becomes true, `DatabaseReadAhead.resume` is to be called.
+    /// Whether the next piece can be written now. The writer must call `DatabaseReadAhead.resume` when this becomes
+    /// true.
     var isWritable: Bool { get }
     /// Sends the next piece, and completes the promise when its memory may be reused.
     func write(_ piece: ByteBuffer, done: EventLoopPromise<Void>)
-    /// All of it has been written.
+    /// Called when the whole database has been written.
     func wroteAll()
-    /// Reading has failed. The last call.
+    /// Called when reading the database has failed. No further calls follow.
     func readingFailed(_ error: any Error)
 }
 
 /// Reads a copy of the database for a socket, on a thread of the pool, one piece ahead of the socket. Used on its event
 /// loop only.
 ///
-/// The pieces' memory is reused when the socket has accepted it. There is enough for a full socket buffer and one more
-/// piece.
+/// A piece's memory is reused once the socket has accepted the piece. The pieces add up to a full socket buffer and one
+/// more piece.
 package final class DatabaseReadAhead {
     private let copy: BackendCopy
     private weak var writer: (any DatabaseWriter)?
     private let pace: Pace
     private let threads: NIOThreadPool
     private let eventLoop: any EventLoop
-    /// Bytes that have been passed to the writer.
+    /// The number of bytes that have been passed to the writer.
     package private(set) var offset: Int64 = 0
     private var spare: [Piece] = []
     private var isReading = false
     private var isOver = false
 
-    /// The rate limit.
+    /// The rate limit for sending: the size of the pieces, and the delay before each.
     package struct Pace {
-        /// Bytes of a piece.
+        /// The size of a piece, in bytes.
         package var pieceBytes: Int
-        /// Called once before each piece, with its bytes: returns the delay before it is sent.
+        /// Returns the delay before a piece of the given size is sent. It is called once for each piece.
         package var wait: (Int) -> Duration
 
         package init(pieceBytes: Int, wait: @escaping (Int) -> Duration) {
@@ -46,11 +47,12 @@ package final class DatabaseReadAhead {
         }
     }
 
-    /// The memory of a piece: used by the thread that reads into it, then by the socket, then free.
+    /// A reusable buffer for one piece of the database. A pool thread fills it, the socket sends it, and then it is
+    /// free again.
     private final class Piece: Sendable {
         private let bytes = Mutex(ByteBuffer())
 
-        /// Reads into the memory, which is replaced if it is still in use.
+        /// Reads a piece into the buffer. If the buffer's storage is still in use, new storage is allocated.
         func fill(from copy: BackendCopy, at offset: Int64, count: Int) throws(BackendError) {
             try bytes.withLock { bytes throws(BackendError) in
                 bytes.clear(minimumCapacity: count)
@@ -114,11 +116,11 @@ package final class DatabaseReadAhead {
             writer.readingFailed(error)
         case .success:
             offset += Int64(count)
-            // The next one is read while the socket takes this one.
+            // Start reading the next piece while the socket sends this one.
             if offset < size { resume() }
             let done = eventLoop.makePromise(of: Void.self)
             let bound = NIOLoopBound(self, eventLoop: eventLoop)
-            // The writer handles a piece that could not be sent.
+            // Reuse the piece whether or not it was sent. The writer handles a failure.
             done.futureResult.whenComplete { _ in bound.value.spare.append(piece) }
             writer.write(piece.content, done: done)
             resume()

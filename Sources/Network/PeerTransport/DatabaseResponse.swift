@@ -51,19 +51,20 @@ final class DatabaseResponse: DatabaseWriter {
     }
 
     func readingFailed(_ error: any Error) {
-        // The receiver notices that bytes are missing.
+        // Just close the connection: the receiver sees from `Content-Length` that bytes are missing.
         close()
         channel.close(promise: nil)
     }
 
-    /// Whether anything was sent since the last call: a receiver that does not read keeps the copy open.
+    /// Returns whether anything was sent since the last call. The caller drops a receiver that makes no progress,
+    /// because it would keep the copy of the database open.
     func hasProgressed() -> Bool {
         guard let offset = database?.offset else { return true }
         defer { seenOffset = offset }
         return offset > seenOffset
     }
 
-    /// Releases the copy.
+    /// Stops sending, and releases the copy of the database.
     func close() {
         guard !isOver else { return }
         isOver = true

@@ -3,8 +3,8 @@ package import NIOCore
 package import NIOPosix
 package import Platform
 
-/// Writes a database received from another member to the disk: one thread of the pool writes all data received
-/// meanwhile at once, while another one syncs what has been written, so that little is left to sync at the end. Used on
+/// Writes a database to disk while it is received from another member. One pool thread writes the data that has arrived
+/// since its last write, while another syncs what has been written, so that little is left to sync at the end. Used on
 /// its event loop only.
 package final class DatabaseWriteBehind {
     private let storage: SnapshotStorage
@@ -30,7 +30,7 @@ package final class DatabaseWriteBehind {
         case receiving
         /// All data has been received; the rest is written and synced.
         case finishing(Ending, (Result<Database, any Error>) -> Void)
-        /// Finished, but a thread may still be working on the file.
+        /// The transfer has finished or was cancelled, but a thread may still be working on the file.
         case over
     }
 
@@ -42,11 +42,11 @@ package final class DatabaseWriteBehind {
         /// The file's path before the last step renames it.
         package var path: String
         package var bytes: Int64
-        /// Duration of the last sync, which covers what earlier ones have left.
+        /// The duration of the final sync, which covers the data that earlier syncs have not.
         package var syncDuration: Duration
     }
 
-    /// A body without a database in it.
+    /// The error for a body that contained no database.
     package struct Missing: Error, CustomStringConvertible {
         package var description: String { "no database" }
     }
@@ -55,7 +55,8 @@ package final class DatabaseWriteBehind {
     ///   - number: distinguishes files that are received at the same time.
     ///   - pause: called with true when data arrives faster than the disk writes it, and with false when the disk has
     ///     caught up.
-    ///   - failed: called at most once, and not after `finish`: the file could not be written and has been removed.
+    ///   - failed: called if the file could not be written and has been removed. It is called at most once, and not
+    ///     after `finish`.
     package init(
         _ storage: SnapshotStorage, number: Int, threads: NIOThreadPool, eventLoop: any EventLoop,
         pause: @escaping (Bool) -> Void, failed: @escaping (any Error) -> Void
@@ -77,21 +78,23 @@ package final class DatabaseWriteBehind {
         startWriting()
     }
 
-    /// All data has been received.
-    /// - Parameter done: called once, with the error if it is not durable; it has been removed then.
+    /// Writes and syncs the rest of the file, and then runs `ending`. Call this when all data has been received.
+    /// - Parameter done: called once. It gets an error if the database could not be made durable, in which case the
+    ///   file is removed.
     package func finish(_ ending: @escaping Ending, done: @escaping (Result<Database, any Error>) -> Void) {
         guard case .receiving = stage else { return }
         stage = .finishing(ending, done)
         startWriting()
     }
 
-    /// Cancels: the file is removed, and no closure is called any longer. A database that has been received and written
-    /// completely is still finished.
+    /// Cancels the transfer: removes the file, and makes no further callbacks. A database that has already been
+    /// received and written completely is still finished.
     package func discard() {
         stage = .over
         pending = []
         pendingBytes = 0
-        // The sender reads the response when it has sent everything, so its remaining data is received and dropped.
+        // Resume reading and drop the remaining data, because the sender reads the response only after it has sent
+        // everything.
         if isPaused { setPaused(false) }
         removeFile()
     }
@@ -145,7 +148,7 @@ package final class DatabaseWriteBehind {
             written += Int64(result.bytes)
             if case .over = stage { return removeFile() }
             pendingBytes -= result.bytes
-            // Half of the buffer is free again: reading is not resumed for every chunk.
+            // Resume reading only when half of the buffer is free, so that it is not toggled for every chunk.
             if isPaused, pendingBytes <= PeerLimits.snapshotBufferBytes / 2 { setPaused(false) }
             startSyncing()
             startWriting()
@@ -172,7 +175,8 @@ package final class DatabaseWriteBehind {
     // MARK: The end
 
     private func startFinishing() {
-        // The kernel reports a failure once: the last sync would not get an error that an earlier one has got.
+        // Wait for a running sync. The kernel reports a write error only once, so the final sync would miss an error
+        // that the running sync receives.
         guard !isSyncing, case .finishing(let ending, let done) = stage else { return }
         guard let file else { return fail(Missing()) }
         stage = .over

@@ -29,8 +29,8 @@ final class HashRound {
 }
 
 extension PeerHash {
-    /// Sends the request to a member, at one URL after the other. `finish` is called once, on the event loop. Format:
-    /// docs/formats/peer.md.
+    /// Requests a member's hash, trying its URLs one after the other. `finish` is called once, on the event loop.
+    /// Format: docs/formats/peer.md.
     static func request(
         from member: MemberID, urls: [String], revision: Int64, clusterID: ClusterID, through connector: PeerConnector,
         timeout: TimeAmount, finish: @escaping (PeerHash) -> Void
@@ -94,7 +94,7 @@ extension PeerHash.Answer {
 }
 
 extension MemberHash {
-    /// Fields that are zero may be left out.
+    /// Decodes the response of `/members/hashkv`. A missing field counts as zero.
     init?(_ json: JSON) {
         guard case .object = json else { return nil }
         func number(_ value: JSON?) -> Int64? {
@@ -110,8 +110,8 @@ extension MemberHash {
 }
 
 extension PeerHash.State {
-    /// Reads the header that Martlet members add: revision, applied index and whether it is in quarantine, such as `17
-    /// 42 0`.
+    /// Parses the state header that Martlet members add: the revision, the applied index, and 1 if the member is
+    /// quarantined or else 0. An example is `17 42 0`.
     init?(_ text: String) {
         let parts = text.split(separator: " ")
         guard parts.count == 3, let revision = Int64(parts[0]), let applied = UInt64(parts[1]) else { return nil }
@@ -121,7 +121,7 @@ extension PeerHash.State {
     var text: String { "\(revision) \(applied) \(isQuarantined ? 1 : 0)" }
 }
 
-// Requests between members whose data may differ. Used on the event loop only.
+// The requests with which members detect and repair state divergence. Used on the event loop only.
 extension TransportCore {
     func perform(_ work: CorruptionWork) {
         switch work {
@@ -161,9 +161,9 @@ extension TransportCore {
         }
     }
 
-    /// Another member reports that this one's data differ.
-    /// - Parameter finish: called once, with the member's finding; with nil for the oldest when too many wait for it,
-    ///   since its sender has probably given up.
+    /// Handles another member's report that this member's data differs from its own.
+    /// - Parameter finish: called once, with this member's finding. When too many reports are waiting, the oldest gets
+    ///   nil, because its sender has probably given up.
     func divergenceReported(_ finish: @escaping (SelfFinding?) -> Void) {
         if divergenceReports.count >= PeerLimits.divergenceReports, let oldest = divergenceReports.keys.min() {
             divergenceReports.removeValue(forKey: oldest)?(nil)

@@ -1,37 +1,42 @@
 internal import NIOCore
 
-/// Closes the accepted connections of peers on which nothing is being served, so that they keep no other peer out. Used
-/// on its event loop only.
+/// Closes idle connections on the peer port, so that they do not use up the connection limit and lock other peers out.
+/// Used on its event loop only.
 ///
 /// etcd keeps up to 1,024 idle connections to each peer, and relies on the peer to close them.
 final class IdleConnections {
-    /// The time for a handshake and the first request over a long link, during which a connection keeps its place.
+    /// How long a connection that awaits a request is safe from eviction. This allows for a handshake and the first
+    /// request over a high-latency link.
     private static let leastAge: TimeAmount = .seconds(1)
 
     private struct Idle {
         var channel: any Channel
-        /// From then on the connection gives way to new ones.
+        /// The time from which the connection may be closed to admit new ones.
         var yieldsAt: NIODeadline
-        /// `distantFuture` while a request is awaited or arriving: handshakes and requests have timeouts of their own.
+        /// The time at which the connection is closed as idle. It is `distantFuture` while a request is awaited or
+        /// arriving, because handshakes and requests have their own timeouts.
         var closesAt: NIODeadline
-        /// It may be a busy connection of a gRPC client, which this type does not see.
+        /// Whether to evict this connection after all others. It is set on ports that also serve gRPC, whose activity
+        /// this type cannot see.
         var yieldsLast: Bool = false
     }
 
     private let eventLoop: any EventLoop
-    /// Below the listeners' limit, so that they do not pause while there is an idle connection.
+    /// The number of open connections above which idle ones are evicted. It is below the listeners' limit, so that they
+    /// do not pause while there is an idle connection.
     private let capacity: Int
     private var open: Set<ObjectIdentifier> = []
     private var idle: [ObjectIdentifier: Idle] = [:]
     private var timer: (task: Scheduled<Void>, due: NIODeadline)?
 
-    /// - Parameter limit: the connections that the listeners accept.
+    /// - Parameter limit: the maximum number of connections that the listeners accept.
     init(limit: Int, eventLoop: any EventLoop) {
         self.eventLoop = eventLoop
         capacity = limit - max(1, limit / 16)
     }
 
-    /// - Parameter servesGRPC: whether the port does.
+    /// Starts to track a newly accepted connection.
+    /// - Parameter servesGRPC: whether the connection's port also serves gRPC.
     func accepted(_ channel: any Channel, servesGRPC: Bool) {
         let id = ObjectIdentifier(channel)
         open.insert(id)
@@ -43,14 +48,14 @@ final class IdleConnections {
         idle[id]?.yieldsLast = servesGRPC
     }
 
-    /// The connection has not delivered a whole request yet.
+    /// Records that the connection has not yet delivered a complete request.
     func awaitsRequest(_ channel: any Channel) {
         add(Idle(channel: channel, yieldsAt: eventLoop.now + Self.leastAge, closesAt: .distantFuture))
     }
 
     func markBusy(_ channel: any Channel) { idle[ObjectIdentifier(channel)] = nil }
 
-    /// The socket has taken the whole response.
+    /// Records that the socket has accepted the whole response, so the connection is idle.
     func answered(_ channel: any Channel) {
         add(Idle(channel: channel, yieldsAt: eventLoop.now, closesAt: eventLoop.now + PeerLimits.idleTimeout))
     }
@@ -64,7 +69,8 @@ final class IdleConnections {
     private func add(_ entry: Idle) {
         guard open.contains(ObjectIdentifier(entry.channel)) else { return }
         idle[ObjectIdentifier(entry.channel)] = entry
-        // Not at once: the caller may be about to serve the next request on this connection.
+        // Close connections from a timer and not here, because the caller may be about to serve the next request on
+        // this connection.
         schedule(open.count > capacity ? eventLoop.now : entry.closesAt)
     }
 
@@ -78,7 +84,7 @@ final class IdleConnections {
         timer = (task, due)
     }
 
-    /// Closes the connections whose time is over, and then the longest idle ones while there are too many.
+    /// Closes the connections whose idle timeout has expired, and then the longest idle ones while too many are open.
     private func closeExpiredAndSurplus() {
         let now = eventLoop.now
         for entry in idle.values.filter({ $0.closesAt <= now }) { close(entry.channel) }

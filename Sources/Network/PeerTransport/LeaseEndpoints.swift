@@ -3,10 +3,11 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOHTTP1
 
-// Lease requests that members forward to the leader for their clients: the server and the client side. Format:
+// The server and the client side of the lease requests that members forward to the leader for their clients. Format:
 // docs/formats/peer.md, "Leases".
 extension PeerEndpoints {
-    /// Also refuses other methods: etcd sends no `Allow` header here.
+    /// Serves a forwarded lease request. It checks the HTTP method itself, because etcd's 405 has no `Allow` header on
+    /// these routes.
     func lease(
         _ route: PeerRoute, _ head: HTTPRequestHead, _ body: [UInt8], _ respond: @escaping (PeerResponse) -> Void
     ) {
@@ -38,7 +39,7 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
-    /// Sends the leader a request about a lease, by etcd's route.
+    /// Forwards a lease request to the leader over etcd's HTTP route.
     func forwardOverHTTP(_ forwarded: ForwardedLeaseRequest) {
         guard let leader = peer(forwarded.leader) else { return retry([forwarded]) }
         leader.leaseRequests.append(forwarded)
@@ -55,7 +56,8 @@ extension TransportCore {
                 {
                     report(.leasesAnswered([(next.number, answer)]))
                 } else {
-                    // The member may know of another leader by now.
+                    // Return the client's requests to the member for a retry, because it may know of another leader by
+                    // now.
                     retry([next] + leader.leaseRequests.takeWaiting(of: client))
                 }
                 sendWaiting(of: client, to: leader)
@@ -63,14 +65,14 @@ extension TransportCore {
         }
     }
 
-    /// Lets the member send requests again with its next tick.
+    /// Reports requests as unanswered, so that the member retries them at its next tick.
     func retry(_ requests: [ForwardedLeaseRequest]) { report(.leasesAnswered(requests.map { ($0.number, nil) })) }
 
     func post(
         _ message: [UInt8], to path: String, at leader: Peer,
         finish: @escaping (Result<ReceivedResponse, any Error>) -> Void
     ) {
-        // The keys of a lease may fill the largest message that a client takes.
+        // Allow a response as large as a client accepts, because it may list all the keys of a lease.
         let post = PeerRequest(
             method: .POST, path: path, headers: ["Content-Type": "application/protobuf"], body: message,
             timeout: requestTimeout, responseLimit: Int(Int32.max))
@@ -79,12 +81,12 @@ extension TransportCore {
 }
 
 extension LeaseRequest {
-    /// `LeaseKeepAliveRequest`.
+    /// Decodes a `LeaseKeepAliveRequest`.
     static func keepAlive(decoding body: [UInt8]) throws(WireError) -> LeaseRequest {
         LeaseRequest(.keepAlive, of: LeaseID(try WireMessage(body).signed(1)), isForwarded: true)
     }
 
-    /// `LeaseInternalRequest`; without a request inside it counts as one for lease 0.
+    /// Decodes a `LeaseInternalRequest`. If it has no inner request, it counts as a request for lease 0.
     static func timeToLive(decoding body: [UInt8]) throws(WireError) -> LeaseRequest {
         let request = try WireMessage(body).message(1)
         return LeaseRequest(
@@ -94,7 +96,7 @@ extension LeaseRequest {
 
     var path: String { kind == .keepAlive ? "/leases" : "/leases/internal" }
 
-    /// The message as the other member decodes it.
+    /// The request encoded as the protobuf message that the leader's route expects.
     var message: [UInt8] {
         var request: [UInt8] = []
         Wire.appendVarintField(1, UInt64(bitPattern: lease.rawValue), to: &request)
@@ -107,7 +109,8 @@ extension LeaseRequest {
 }
 
 extension LeaseResponse {
-    /// nil when the request must be repeated: the member does not lead, or could not be reached.
+    /// Decodes the leader's HTTP response. Returns nil if the request must be retried, for example because the peer is
+    /// not the leader.
     init?(status: Int, body: [UInt8], to request: LeaseRequest) {
         switch status {
         case 200:
@@ -119,7 +122,7 @@ extension LeaseResponse {
         }
     }
 
-    /// The message in a `LeaseInternalResponse`.
+    /// Returns the inner message of a `LeaseInternalResponse`.
     private static func opened(_ envelope: [UInt8]) throws(WireError) -> [UInt8] {
         try WireMessage(envelope).byteString(1)
     }

@@ -2,11 +2,12 @@ package import MartletMemberCore
 internal import NIOCore
 package import Platform
 
-/// The lease requests for one leader that take a connection each. A pure state machine.
+/// Limits how many lease requests are in flight to one leader over HTTP, where each takes a connection. It is a pure
+/// state machine.
 ///
-/// An etcd forwards one renewal of a stream at a time. A client with thousands of leases would otherwise open as many
-/// connections, and cost the leader its heartbeats. Each client may always have one request under way, so none waits
-/// for another; more only while all together are below ``PeerLimits/leaseRequests``.
+/// etcd forwards one renewal of a stream at a time. Without a limit, a client with thousands of leases would open as
+/// many connections, and delay the leader's heartbeats. Each client may always have one request in flight, so that no
+/// client waits for another. It may have more only while the total is below ``PeerLimits/leaseRequests``.
 package struct LeaseRequestQueue {
     private struct Client {
         var inFlight: Int = 0
@@ -24,7 +25,8 @@ package struct LeaseRequestQueue {
         clients[request.client, default: Client()].waiting.append(request)
     }
 
-    /// The client's next request, if it may be sent now. Those that the member has already timed out are dropped.
+    /// Returns the client's next request if it may be sent now. Requests whose deadline has passed are dropped, because
+    /// the member has already timed them out.
     package mutating func next(of key: ClientKey?, at now: Instant) -> ForwardedLeaseRequest? {
         guard var client = clients.removeValue(forKey: key) else { return nil }
         defer { if client.inFlight > 0 { clients[key] = client } }
@@ -36,7 +38,7 @@ package struct LeaseRequestQueue {
         return request
     }
 
-    /// A request has ended. Call ``next(of:at:)`` afterwards.
+    /// Records that one of the client's requests has ended. Call ``next(of:at:)`` afterwards.
     package mutating func finish(_ key: ClientKey?) {
         assert(clients[key]?.inFlight ?? 0 > 0, "no request is under way")
         clients[key]?.inFlight -= 1

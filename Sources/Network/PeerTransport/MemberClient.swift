@@ -32,15 +32,16 @@ final class MemberClient {
     }
 
     /// Submits lease requests together.
-    /// - Parameter finish: called once for each, on the event loop, with its position.
+    /// - Parameter finish: called once for each request, on the event loop, with the request's position in `requests`.
     func send(_ requests: [LeaseRequest], finish: @escaping (Int, Result<[UInt8], EtcdError>) -> Void) {
         let deadline = core.now() + Self.leaseTimeout
         submit(requests.enumerated().map { index, lease in request(.lease(lease), deadline) { finish(index, $0) } })
     }
 
     /// Submits renewals together, so that they share a read index.
-    /// - Parameter finish: called once, on the event loop, with the member's first responses. A renewal that waits for
-    ///   an entry, such as its lease's revocation, has nil, and does not delay the others.
+    /// - Parameter finish: called once, on the event loop, as soon as the member's first responses have arrived. The
+    ///   result is nil for a renewal that waits for a log entry, such as its lease's revocation, so that it does not
+    ///   delay the others.
     func renew(_ leases: [LeaseID], finish: @escaping ([Result<[UInt8], EtcdError>?]) -> Void) {
         var results = [Result<[UInt8], EtcdError>?](repeating: nil, count: leases.count)
         var isAnswered = false
@@ -54,10 +55,13 @@ final class MemberClient {
         submit(requests)
     }
 
-    /// How long a request from another member waits until this one has applied what was committed when it arrived.
+    /// How long a forwarded lease request may wait for this member to apply the entries that were committed when it
+    /// arrived.
     private static let leaseTimeout: Duration = .seconds(1)
 
-    /// - Parameter isAwaited: whether the peer still waits. etcd does so for seconds, and a large store takes minutes.
+    /// Asks the member for its hash at a revision, and cancels the computation if the peer stops waiting.
+    /// - Parameter isAwaited: returns whether the peer still waits. etcd waits only for seconds, and hashing a large
+    ///   store takes minutes.
     func hash(
         atRevision revision: Int64, isAwaited: @escaping () -> Bool,
         finish: @escaping (Result<HashResponse, EtcdError>) -> Void
@@ -78,12 +82,12 @@ final class MemberClient {
         }
     }
 
-    /// A copy of the database. `finish` is called once, on the event loop.
+    /// Asks the member for a copy of its database. `finish` is called once, on the event loop.
     func snapshot(finish: @escaping (Result<BackendSnapshot, EtcdError>) -> Void) {
         let callID = lastCallID + 1
         waitingForCopies[callID] = finish
         submit(.snapshot) { [weak self] result in
-            // Only an error comes this way.
+            // This closure sees only errors. `receive(_:)` delivers a copy through `waitingForCopies`.
             if case .failure(let error) = result {
                 self?.waitingForCopies.removeValue(forKey: callID)?(.failure(error))
             }
@@ -172,7 +176,7 @@ private final class LoopResponseSink: ResponseSink {
     }
 }
 
-/// A continuation of which only the first call counts.
+/// Wraps a callback so that only the first call runs it.
 private final class OnceOnLoop<Value> {
     private var body: ((Value) -> Void)?
     init(_ body: @escaping (Value) -> Void) { self.body = body }
@@ -188,7 +192,7 @@ struct HashResponse {
     /// The last revision that the hash covers.
     var hashRevision: Int64 = 0
 
-    /// Reads a `HashKVResponse`; nil when it is none.
+    /// Decodes a `HashKVResponse`. Returns nil if the bytes are malformed.
     init?(_ bytes: [UInt8]) {
         do throws(WireError) {
             let response = try WireMessage(bytes)
@@ -199,7 +203,8 @@ struct HashResponse {
         } catch { return nil }
     }
 
-    /// etcd up to 3.5 takes the member's ID from the header when it raises an alarm, and sends none.
+    /// Returns the response as JSON, with the member's ID in its header. etcd up to 3.5 reads that ID when it raises an
+    /// alarm, although its own responses omit it.
     func json(of member: MemberID) -> JSON {
         func number(_ name: String, _ value: some BinaryInteger) -> JSON.Member {
             JSON.Member(name, .number(String(value)))

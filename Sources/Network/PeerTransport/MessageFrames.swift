@@ -8,12 +8,12 @@ package import RaftCore
 package enum StreamError: Error, Equatable, CustomStringConvertible {
     case frameTooLarge(UInt64)
     case malformed(WireError)
-    /// A type byte of the append stream that no version writes.
+    /// The append stream has a frame type that no version writes.
     case unknownFrame(UInt8)
     /// An entry of an append frame does not follow the one before.
     case entriesNotContiguous(expected: LogIndex, found: LogIndex)
     case indexOutOfRange(LogIndex)
-    /// The append stream carries something else than an append.
+    /// The append stream carries a message that is not an append.
     case unexpectedType(MessageType)
 
     package var description: String {
@@ -29,12 +29,12 @@ package enum StreamError: Error, Equatable, CustomStringConvertible {
 }
 
 extension Message {
-    /// Keeps an idle stream alive; dropped by the receiver.
+    /// The message that keeps an idle stream alive. The receiver drops it.
     package static var linkHeartbeat: Message { Message(type: .heartbeat) }
     package var isLinkHeartbeat: Bool { type == .heartbeat && from == .none && to == .none }
 }
 
-/// The general stream: each message as its length, 8 bytes big endian, and its protobuf form.
+/// Encodes the general stream: each message is its length, as 8 big-endian bytes, followed by its protobuf form.
 package struct MessageFrameEncoder {
     private var scratch: [UInt8] = []
 
@@ -48,7 +48,8 @@ package struct MessageFrameEncoder {
     }
 }
 
-/// Reads the general stream, however it is cut into pieces. After an error it must not be used again.
+/// Decodes the general stream, which may arrive in pieces of any size. The decoder must not be used again after an
+/// error.
 package struct MessageFrameDecoder {
     package init() {}
 
@@ -66,7 +67,7 @@ package struct MessageFrameDecoder {
 }
 
 extension Message {
-    /// Reads a message of `count` bytes that are there.
+    /// Reads a message of `count` bytes, which `buffer` must hold in full.
     init(reading count: Int, from buffer: inout ByteBuffer) throws(StreamError) {
         guard let bytes = buffer.readBytes(length: count) else {
             throw .malformed(.truncated(offset: buffer.readableBytes))

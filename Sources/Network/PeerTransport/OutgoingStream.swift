@@ -10,7 +10,7 @@ final class OutgoingStream {
     private static let chunkBytes: Int = 256 << 10
 
     let kind: StreamKind
-    /// Whether the reader takes ``CallFrame``s.
+    /// Whether the peer that reads this stream accepts ``CallFrame``s.
     let takesCalls: Bool
     private let channel: any Channel
     private let bodyEncoder: ChunkedBodyEncoder
@@ -19,7 +19,7 @@ final class OutgoingStream {
     private var heartbeat: Scheduled<Void>?
     private var fullSince: NIODeadline?
     private(set) var isOpen = true
-    /// Bytes of frames handed to the socket, as the reader counts them.
+    /// The bytes of frames that were written to the socket. Chunk framing is left out, as in the reader's count.
     private(set) var sentBytes: UInt64 = 0
 
     private enum Encoder {
@@ -28,8 +28,8 @@ final class OutgoingStream {
     }
 
     /// - Parameters:
-    ///   - channel: a response's head has been written to it.
-    ///   - bodyEncoder: the channel's.
+    ///   - channel: the peer's connection, to which the response's head has already been written.
+    ///   - bodyEncoder: the encoder in that channel's pipeline.
     init(_ kind: StreamKind, takesCalls: Bool, channel: any Channel, bodyEncoder: ChunkedBodyEncoder) {
         self.kind = kind
         self.takesCalls = takesCalls
@@ -43,7 +43,8 @@ final class OutgoingStream {
         scheduleBeat()
     }
 
-    /// All streams beat at the same times, so that one wake-up serves them.
+    /// Schedules the next link heartbeat. All streams send theirs at the same instants, so that one wake-up serves them
+    /// all.
     private func scheduleBeat() {
         let interval: UInt64 = UInt64(PeerLimits.linkHeartbeatInterval.nanoseconds)
         let due: NIODeadline = .uptimeNanoseconds((channel.eventLoop.now.uptimeNanoseconds / interval + 1) * interval)
@@ -66,7 +67,8 @@ final class OutgoingStream {
         return messages.count <= headroom
     }
 
-    /// A socket with room takes each chunk before the next is made, so that a burst reuses the same memory.
+    /// Writes the messages in chunks of limited size. A socket with free buffer space accepts each chunk before the
+    /// next is built, so that a burst reuses the same memory.
     private func write(_ messages: [Message]) {
         var first = 0
         var bytes = 0
@@ -95,7 +97,7 @@ final class OutgoingStream {
         bodyEncoder.write(buffer)
     }
 
-    /// The socket is writable again.
+    /// Writes the queued messages. Call this when the socket has become writable again.
     func writable() {
         fullSince = nil
         guard isOpen, !waiting.isEmpty else { return }
@@ -115,7 +117,7 @@ final class OutgoingStream {
     }
 
     /// Closes the connection; queued messages are lost.
-    /// - Returns: whether there were any.
+    /// - Returns: whether any messages were queued.
     @discardableResult
     func close() -> Bool {
         guard isOpen else { return false }

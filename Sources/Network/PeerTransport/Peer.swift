@@ -17,19 +17,19 @@ final class Peer {
     private let pipeline: PostPipeline
     let standbyConnections: StandbyConnections
     private(set) var activity: PeerActivity = .unknown
-    /// URLs that have refused connections since the peer was reached last.
+    /// The URLs that have refused connections since the peer was last reached.
     private var refusedURLs: Set<String> = []
     private var hasReportedEnd = false
     /// The last logged reason why the peer refuses streams.
     private var loggedRefusal: String?
     private var loggedExpectation: String?
-    /// Without the bytes of the streams that are open.
+    /// The peer's counters. They exclude the bytes sent on streams that are still open, which ``statistics`` adds.
     let record: PeerMetrics
     var metrics: NetworkStatistics.Peer {
         _read { yield record.value }
         _modify { yield &record.value }
     }
-    /// Messages of the member's current iteration.
+    /// The unsent messages of the member's current iteration: appends, and all others.
     private var appends: [Message] = []
     private var others: [Message] = []
     /// Snapshots that are being sent to this peer.
@@ -37,13 +37,13 @@ final class Peer {
     var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
     var renewalBatches: Int = 0
     let tunnel: CallTunnel
-    /// For forwarded calls that the tunnel does not carry.
+    /// The HTTP connections for forwarded calls that the tunnel does not carry.
     private(set) lazy var connections: ConnectionPool = ConnectionPool(
         core, urls: { [weak self] in self?.urls.urls ?? [] },
         stream: { [weak self] in self?.readers.lazy.compactMap(\.target).first })
 
-    /// Whether forwarded calls go through the tunnel. Until the peer has dialled, that may mean posts, which are slower
-    /// than a connection of the pool.
+    /// Whether forwarded calls go through the tunnel. Until the peer has dialled its streams, the tunnel has to use
+    /// POSTs, which are slower than an open connection of the pool, so such a connection is preferred.
     var takesCalls: Bool {
         appendStream?.takesCalls ?? messageStream?.takesCalls
             ?? (!connections.hasConnection && readers.contains(where: \.takesCalls))
@@ -97,7 +97,7 @@ final class Peer {
 
     // MARK: Streams
 
-    /// The peer has dialled; a stream of the same kind is replaced.
+    /// Starts to send on a stream that the peer has dialled. It replaces any earlier stream of the same kind.
     func attach(_ stream: OutgoingStream) {
         switch stream.kind {
         case .append:
@@ -117,14 +117,15 @@ final class Peer {
             ])
     }
 
-    /// - Returns: whether messages were lost with it.
+    /// Closes a stream that is being replaced.
+    /// - Returns: whether queued messages were lost with the stream.
     private func replace(_ stream: OutgoingStream?) -> Bool {
         guard let stream else { return false }
         retire(stream)
         return stream.close()
     }
 
-    /// Counts the bytes of a stream once, when it is closed.
+    /// Adds the bytes of a closing stream to the peer's counters, unless the stream has been counted before.
     private func retire(_ stream: OutgoingStream) {
         guard stream === appendStream || stream === messageStream else { return }
         metrics.sentBytes += stream.sentBytes
@@ -136,7 +137,7 @@ final class Peer {
         return statistics
     }
 
-    /// The stream's connection is closed.
+    /// Removes a stream whose connection has closed.
     func detach(_ stream: OutgoingStream) {
         let lostMessages = stream.close()
         retire(stream)
@@ -162,7 +163,8 @@ final class Peer {
             appends.append(message)
         } else {
             others.append(message)
-            // Sent by a partitioned leader that steps down, whose streams are stuck. Receiving it twice is harmless.
+            // Also post `MsgTimeoutNow` on a standby connection: a partitioned leader sends it when it steps down, and
+            // its streams are stuck. Receiving it twice is harmless.
             if message.type == .timeoutNow { standbyConnections.post(message) }
         }
     }
@@ -213,8 +215,9 @@ final class Peer {
         }
     }
 
-    /// One of the peer's addresses has refused a connection. That alone proves little: a proxy in front of the peer may
-    /// refuse new connections while the old ones work.
+    /// Records that one of the peer's URLs has refused a connection. The peer is reported as stopped only when all its
+    /// URLs refuse and no stream is open, because a proxy in front of it may refuse new connections while the old ones
+    /// work.
     func refused(at url: String) {
         refusedURLs.insert(url)
         guard !hasReportedEnd, urls.urls.allSatisfy(refusedURLs.contains), !hasStream else { return }
@@ -222,9 +225,10 @@ final class Peer {
         core.report(.ended(id))
     }
 
-    /// The peer refuses streams until the configuration changes: logged once, not at each dial.
+    /// Logs a refusal of streams that will last until the configuration changes. Each reason is logged once, and not at
+    /// every dial.
     func refused(because failure: PeerFailure) {
-        // Entry scripts wait for the peer's own words.
+        // Log the peer's response text unchanged, because entrypoint scripts wait for that text in the log.
         let reason = if case .status(_, let text) = failure { text } else { "\(failure)" }
         guard loggedRefusal != reason else { return }
         loggedRefusal = reason
@@ -236,7 +240,8 @@ final class Peer {
             ])
     }
 
-    /// The peer knows another member at this one's URL, which has been replaced then. Entry scripts wait for this line.
+    /// Logs that the peer expects another member ID at this member's URL, which means that the member was replaced.
+    /// Entrypoint scripts wait for this log line.
     func expectsAnotherMember(_ expected: String) {
         guard exchange(&loggedExpectation, with: expected) != expected else { return }
         core.logger.warning(
@@ -269,7 +274,8 @@ enum PeerActivity: Equatable {
     case inactive
 }
 
-/// A sender that is not a member yet, or that this member does not know as one: messages to it are posted.
+/// A sender that is not a member yet, or that this member does not know as one. It has no streams, so each message to
+/// it is sent as a POST.
 final class Remote {
     let pipeline: PostPipeline
     let record: PeerMetrics

@@ -7,14 +7,14 @@ package enum PeerAddress: Equatable, Sendable {
     case tls(host: String, port: Int)
     case unix(path: String)
 
-    /// Whether TLS is spoken there.
+    /// Whether connections to this address use TLS.
     var isSecure: Bool { if case .tls = self { true } else { false } }
 
-    /// - Returns: nil for what is no peer URL.
+    /// Parses a peer URL. Returns nil if the URL is malformed or has an unknown scheme.
     package init?(url: String) {
         guard let url = try? ServerURL(url) else { return nil }
         switch url.scheme {
-        // etcd listens without TLS on both.
+        // etcd listens without TLS for both schemes, even `unixs`.
         case "unix", "unixs": self = .unix(path: url.host)
         case "http": self = .tcp(host: url.host, port: url.port)
         case "https": self = .tls(host: url.host, port: url.port)
@@ -39,7 +39,7 @@ package struct PeerURLs: Equatable {
 
     package init(_ urls: [String]) { self.urls = urls }
 
-    /// nil when there is none.
+    /// The URL in use, or nil if the peer has no URLs.
     package var current: String? { urls.isEmpty ? nil : urls[picked % urls.count] }
 
     package mutating func moveOn() { if !urls.isEmpty { picked = (picked + 1) % urls.count } }

@@ -12,7 +12,8 @@ package protocol ResponseReceiver: AnyObject {
     func received(_ body: inout ByteBuffer)
     /// The response is complete; the connection may be used again.
     func completed()
-    /// The connection is closed, and a request in progress has failed. The last call, made once.
+    /// Called when the connection has closed, which fails any request in progress. This is the last call, and is made
+    /// once.
     func closed(_ error: (any Error)?)
     /// The socket is writable again.
     func writable()
@@ -26,16 +27,16 @@ extension ResponseReceiver {
 struct PeerConnector: Sendable {
     let eventLoop: any EventLoop
     let dialTimeout: TimeAmount
-    /// For `https` URLs; nil: they cannot be dialled.
+    /// The TLS configuration for `https` URLs. If it is nil, such URLs cannot be dialled.
     let tls: ClientTLS?
-    /// The local address of connections over TCP; nil: the system chooses.
+    /// The local address of TCP connections, or nil to let the system choose.
     let source: SocketAddress?
-    /// Dialled in place of the URL's host, which is then not looked up. Not used with a forward proxy.
+    /// An address to dial in place of the URL's host, which saves the lookup. It is not used with a forward proxy.
     var knownAddress: SocketAddress?
 
     /// - Parameters:
-    ///   - silence: a connection that receives nothing for so long is closed; nil for no limit.
-    ///   - bodyDecoder: for a response that may become a stream.
+    ///   - silence: the read timeout, after which a silent connection is closed; nil for none.
+    ///   - bodyDecoder: the handler to install if the response may become a raft stream.
     ///   - connected: gets the channel or the error. Called once, on the event loop.
     func connect(
         to address: PeerAddress, receiver: any ResponseReceiver, silence: TimeAmount? = nil,
@@ -91,26 +92,27 @@ extension PeerAddress {
 }
 
 extension Channel {
-    /// Adapts the channel to the reception of a database. Called on the event loop.
+    /// Enlarges the channel's reads for receiving a database. Called on the event loop.
     func widenForDatabase() {
         guard let options = syncOptions else { return }
         let allocator = FixedSizeRecvByteBufferAllocator(capacity: PeerLimits.databaseReadBytes)
-        // Channels without these options work as well.
+        // Ignore errors: a channel that lacks these options still works.
         try? options.setOption(.recvAllocator, value: allocator)
         try? options.setOption(.maxMessagesPerRead, value: PeerLimits.databaseReadsPerIteration)
     }
 
-    /// While paused, data stays in the socket's buffer and the sender waits.
+    /// Pauses or resumes reading. While it is paused, data stays in the socket's buffer and the sender waits.
     func pauseReading(_ pauses: Bool) {
         setOption(.autoRead, value: !pauses).whenFailure { _ in }
     }
 }
 
-/// Passes a response on, part by part. A request is written with `Channel.write(_:)` as `HTTPClientRequestPart`s.
+/// Passes the parts of each response to a ``ResponseReceiver``. Requests do not go through this handler: write them to
+/// the channel as `HTTPClientRequestPart`s.
 private final class ResponseHandler: ChannelInboundHandler {
     typealias InboundIn = HTTPClientResponsePart
 
-    /// nil once it has been notified of the end.
+    /// The receiver of the responses. It is nil once it has been notified that the connection has closed.
     private var receiver: (any ResponseReceiver)?
     private var failure: (any Error)?
 
@@ -154,9 +156,9 @@ enum PeerFailure: Error, CustomStringConvertible {
     case responseTooLarge
     case timeout
     case closed
-    /// A stream of a cluster with this ID; empty when the peer sends none.
+    /// The stream comes from another cluster, with this ID. The ID is empty if the peer sent none.
     case otherCluster(String)
-    /// A stream of a program that is older than those this member talks to.
+    /// The stream comes from a peer whose version is older than this member supports.
     case oldVersion(String)
 
     /// Whether a retry is useless until the configuration changes: the two members do not belong together.
@@ -168,7 +170,7 @@ enum PeerFailure: Error, CustomStringConvertible {
         }
     }
 
-    /// `ECONNREFUSED` on Linux.
+    /// The value of `ECONNREFUSED` on Linux.
     private static let connectionRefused: Int32 = 111
 
     /// Whether the peer's machine has refused the connection, because no process listens there.

@@ -23,12 +23,12 @@ struct PeerResponse {
         self.body = body
     }
 
-    /// Without a body.
+    /// Creates a response with the cluster ID header and no body.
     init(_ status: Int, clusterID: ClusterID) {
         self.init(status, [(PeerHeader.clusterID, clusterID.description)], "")
     }
 
-    /// Plain text with a newline behind it.
+    /// Creates a plain-text response, and appends a newline to the text.
     static func text(_ status: Int, _ text: String) -> PeerResponse {
         PeerResponse(
             status, [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")], text + "\n")
@@ -130,7 +130,7 @@ final class PeerEndpoints {
         }
     }
 
-    /// Promotes a learner for a client of another member. Only the leader does.
+    /// Promotes a learner for a client of another member. The request succeeds only on the leader.
     func promote(_ text: String, _ respond: @escaping (PeerResponse) -> Void) {
         let clusterID = core.identity.clusterID
         let respond = { (response: PeerResponse) in
@@ -201,7 +201,7 @@ final class PeerEndpoints {
         }
     }
 
-    /// A copy of the database for another member.
+    /// Gets a copy of the database to send to another member.
     /// - Parameter finish: called once, on the event loop.
     func database(finish: @escaping (Result<BackendSnapshot, EtcdError>) -> Void) {
         memberClient.snapshot(finish: finish)
@@ -232,7 +232,7 @@ final class PeerEndpoints {
     }
 }
 
-/// The leader's response to a forwarded promotion.
+/// Converts the leader's response to a forwarded promotion into the error for the client, if any.
 enum PromotionResponse {
     static func error(status: Int, body: [UInt8]) -> EtcdError? {
         let text = String(decoding: body, as: UTF8.self)
@@ -246,7 +246,7 @@ enum PromotionResponse {
     }
 }
 
-/// The member list in the form that peers exchange.
+/// Formats the member list as the JSON that peers exchange.
 package enum PeerMemberList {
     package static func text(_ members: [MemberStatistics.Member]) -> String {
         JSON.array(

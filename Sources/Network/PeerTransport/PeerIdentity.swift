@@ -5,10 +5,10 @@ package import MartletMembership
 package struct PeerIdentity: Sendable, Equatable {
     package var localID: MemberID
     package var clusterID: ClusterID
-    /// As the member advertises them.
+    /// The peer URLs that this member advertises.
     package var peerURLs: [String]
     package var version: SemanticVersion
-    /// The oldest version of peers that it accepts.
+    /// The oldest peer version that this member accepts.
     package var oldestVersion: SemanticVersion
 
     package init(
@@ -23,10 +23,10 @@ package struct PeerIdentity: Sendable, Equatable {
     }
 }
 
-// Versions in headers. Peers compare the major and minor numbers only.
+// The versions that peers send in headers. Peers compare only the major and minor numbers.
 extension SemanticVersion {
-    /// Reads `3.5.1`, also with a suffix such as `-rc.0` or `+git`; nil when it is no version. Unlike in other places,
-    /// all three numbers are required.
+    /// Parses a version such as `3.5.1`, with an optional suffix such as `-rc.0` or `+git`. Returns nil for other text.
+    /// Unlike in other places, all three numbers are required.
     package init?(ofPeer text: some StringProtocol) {
         let parts = text.prefix { $0 != "-" && $0 != "+" }.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3, let major = Int(parts[0]), let minor = Int(parts[1]), let patch = Int(parts[2]),
@@ -35,10 +35,10 @@ extension SemanticVersion {
         self.init(major: major, minor: minor, patch: patch)
     }
 
-    /// The assumed version of a peer without the header.
+    /// The version that is assumed for a peer that sends no version header.
     static let unnamed = SemanticVersion(major: 2, minor: 0)
 
-    /// Whether its minor version is older.
+    /// Returns whether this version is older than `other`, ignoring the patch number.
     func isOlder(than other: SemanticVersion) -> Bool { (major, minor) < (other.major, other.minor) }
 }
 
@@ -50,11 +50,11 @@ enum PeerHeader {
     static let clusterID = "X-Etcd-Cluster-ID"
     static let to = "X-Raft-To"
     static let peerURLs = "X-PeerURLs"
-    /// Between Martlet members only, see `ChecksumHeader`.
+    /// Martlet's own header for the apply checksums; see `ChecksumHeader`.
     static let checksums = "X-Martlet-Effects"
-    /// Martlet's own: a member's state beside its hash.
+    /// Martlet's own header that sends a member's revision, applied index and quarantine state with its hash.
     static let state = "X-Martlet-State"
-    /// Martlet's own: this end of a stream takes ``CallFrame``s.
+    /// Martlet's own header by which each end of a stream announces that it accepts ``CallFrame``s.
     static let calls: String = "X-Martlet-Calls"
 }
 
@@ -104,18 +104,18 @@ enum PeerRefusal: Error, Equatable {
     }
 }
 
-/// The properties of a request's sender.
+/// What the sender of a request states about itself in its headers: ID, versions, cluster and URLs.
 struct PeerIntroduction: Equatable {
-    /// nil when missing or no number.
+    /// The sender's ID, or nil if the header is missing or is not a number.
     var from: MemberID?
-    /// nil when the header is there and cannot be read.
+    /// The sender's version, or nil if the header is present but malformed.
     var version: SemanticVersion?
     var oldestVersion: SemanticVersion?
     var clusterID: String?
     var to: String?
     var peerURLs: [String]
 
-    /// - Parameter header: the first value of a header.
+    /// - Parameter header: returns the first value of the header with the given name.
     init(_ header: (String) -> String?) {
         from = header(PeerHeader.from).flatMap { UInt64($0, radix: 16) }.map { MemberID($0) }
         version = header(PeerHeader.version).map { SemanticVersion(ofPeer: $0) } ?? .unnamed
@@ -126,7 +126,7 @@ struct PeerIntroduction: Equatable {
         peerURLs = urls.split(separator: ",").map(String.init)
     }
 
-    /// Whether the sender belongs to this cluster and speaks a version that this member does.
+    /// Throws a refusal unless the sender belongs to this cluster and has a compatible version.
     func check(for local: PeerIdentity) throws(PeerRefusal) {
         guard let version, let oldestVersion, !version.isOlder(than: local.oldestVersion),
             !local.version.isOlder(than: oldestVersion)

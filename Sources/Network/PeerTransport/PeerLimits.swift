@@ -2,68 +2,73 @@ internal import NIOCore
 
 /// The named limits of the transport. They bound the cost of a peer that is slow, dead or malicious.
 package enum PeerLimits {
-    /// Messages that wait for a stream whose socket is full; more are dropped and the peer reported unreachable.
+    /// The maximum number of messages queued for a stream whose socket is full. Further messages are dropped, and the
+    /// peer is reported as unreachable.
     package static let queuedStreamMessages = 4096
-    /// Messages that wait to be posted one by one.
+    /// The maximum number of messages queued for a peer to which each has to be sent as a POST.
     package static let queuedPosts = 64
-    /// Bytes that a socket may hold back before a stream counts as full.
+    /// The bytes that a channel may buffer before its stream counts as full.
     package static let streamBufferBytes = 4 << 20
     /// The largest frame that is read from a stream, and the largest body of a posted message.
     package static let messageBytes = 512 << 20
-    /// Bytes of posted messages and of snapshots' envelopes that are held while they are received, over all
-    /// connections.
+    /// The maximum bytes, over all connections, of posted messages and snapshot envelopes that are buffered while they
+    /// arrive.
     package static let incomingBytes = messageBytes
-    /// Messages that one read hands to the member; more are handed over in several batches.
+    /// The maximum number of received messages that are passed to the member in one batch.
     package static let messagesPerBatch = 4096
-    /// An iteration of the event loop with at most so many messages counts as idle: the loop may write the log itself.
+    /// An iteration of the event loop that receives at most this many messages counts as idle, so the loop may write
+    /// the WAL itself.
     static let idleBatch = 2
     /// The largest envelope of a snapshot: message and membership, without the database.
     package static let snapshotEnvelopeBytes = 64 << 20
-    /// Bytes of a database read ahead of the socket, or taken from it ahead of the disk.
+    /// The maximum bytes of a database transfer that are buffered between the socket and the disk.
     package static let snapshotBufferBytes = 4 << 20
-    /// Bytes of a database read or written in one go.
+    /// The size of the pieces in which a database is read for sending.
     package static let snapshotChunkBytes = 1 << 20
-    /// Bytes of a database per read from a socket, and reads per iteration of the event loop. The same number of
-    /// buffers is kept and reused when they have been written: twice what may wait for the disk, as most are not full.
+    /// The size of each read from a socket that receives a database.
     static let databaseReadBytes = 128 << 10
+    /// The number of such socket reads per iteration of the event loop. As many buffers are kept, and reused once they
+    /// have been written to disk. They hold twice what may wait for the disk, because most are not full.
     static let databaseReadsPerIteration = UInt(2 * snapshotBufferBytes / databaseReadBytes)
-    /// Bytes of a database that are written before a sync of them begins, while more are received.
+    /// While a database is received, a sync starts each time this many more bytes have been written.
     package static let snapshotSyncBytes = 16 << 20
-    /// Snapshots that are sent to peers at the same time.
+    /// The maximum number of snapshots that are sent to peers at the same time.
     package static let snapshotsUnderWay = 16
     /// The largest response of a peer to a single request, such as the list of members.
     package static let responseBytes = 4 << 20
     /// The largest body of a peer's request, except for raft's messages and snapshots.
     package static let requestBytes = 64 << 10
-    /// Single lease requests under way to a leader, from which on each client has one at a time. Those of all followers
-    /// must leave room among the leader's ``connections``.
+    /// Once this many single lease requests are in flight to a leader, each client is limited to one at a time. The
+    /// requests of all followers together must leave headroom in the leader's ``connections``.
     package static let leaseRequests: Int = connections / 8
-    /// Batches of renewals under way to a leader. Each takes a connection, for as long as the leader hangs.
+    /// The maximum number of renewal batches in flight to a leader. Each takes a connection, and keeps it for as long
+    /// as the leader hangs.
     static let renewalBatches: Int = connections / 16
-    /// Connections for forwarded calls that are being opened to one peer at the same time.
+    /// The maximum number of concurrent dials to one peer for forwarded calls.
     static let forwardingDials: Int = 64
     /// The longest answer to a forwarded call that travels among raft's messages; a longer one is fetched over HTTP.
     package static let callAnswerBytes: Int = 1 << 10
-    /// Bytes of forwarded calls and answers at which a message is sent, and the next one begins.
+    /// Forwarded calls and answers are sent at once when this many bytes of them are queued.
     static let callMessageBytes: Int = 16 << 10
-    /// Renewals that a follower forwards in one request.
+    /// The maximum number of lease renewals that a follower forwards in one request.
     static let renewalsPerRequest: Int = 512
-    /// Databases that are sent at the same time to members that request them; each keeps pages of the file in use.
+    /// The maximum number of databases that are sent at the same time to members that request them. Each transfer pins
+    /// pages of the backend file.
     static let databases = 2
-    /// Members that may wait at the same time for this one to compare its data with theirs.
+    /// The maximum number of divergence reports from other members that may wait for this member to compare its data.
     package static let divergenceReports = 16
-    /// Senders that get responses although they are not members yet.
+    /// The maximum number of senders that are not members yet but get responses.
     package static let remotes = 64
-    /// Connections from peers; a member needs two streams, a pipeline, two standby connections, one for forwarded
-    /// calls and a snapshot from each.
+    /// The default limit on connections from peers. Each peer needs two streams, a pipeline, two standby connections, a
+    /// connection for forwarded calls and one for a snapshot.
     package static let connections = 1024
-    /// Batches of the member's work that may wait for the event loop.
+    /// The maximum number of batches of the member's work that may wait for the event loop.
     static let queuedWork = 65_536
 
-    /// A stream that receives nothing for so long is closed; the other side sends a heartbeat every third of this time.
+    /// The read timeout of a stream. The writing side sends a link heartbeat three times within it.
     static let streamSilence = TimeAmount.seconds(5)
     static let linkHeartbeatInterval = TimeAmount.nanoseconds(5_000_000_000 / 3)
-    /// Timeout without data while a database is fetched from another member.
+    /// The read timeout while a database is fetched from another member.
     static let databaseSilence = TimeAmount.seconds(30)
     /// Delay between a failed dial or a lost stream and the next dial.
     static let redialInterval = TimeAmount.milliseconds(100)
@@ -73,11 +78,11 @@ package enum PeerLimits {
     static let probingInterval = TimeAmount.seconds(4)
     /// The shortest time between two probes that the same peer requests.
     static let requestedProbeInterval = Duration.seconds(1)
-    /// Shorter than the interval between two probes over the same connection.
+    /// The timeout of a probe. It is shorter than the interval between two probes over the same connection.
     static let probeTimeout = TimeAmount.milliseconds(3900)
-    /// A clock difference above this causes a warning.
+    /// A warning is logged when a peer's clock differs from this member's by more than this.
     static let clockDifference = Duration.seconds(1)
-    /// A connection is closed when no request has followed its last response for so long, as in etcd.
+    /// The time after its last response at which an idle connection is closed, as in etcd.
     static let idleTimeout: TimeAmount = .seconds(5)
     /// Timeout for receiving a complete request.
     static let requestTimeout = TimeAmount.minutes(5)

@@ -7,8 +7,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Platform
 
-/// Probes every peer at regular intervals: whether it responds, what its clock says, and, for a Martlet member, its
-/// apply checksums. Used on its event loop only.
+/// Probes every peer at regular intervals, to learn whether it responds, how far its clock is off, and, for a Martlet
+/// member, its apply checksums. Used on its event loop only.
 final class PeerProbes {
     private let core: TransportCore
     private var timer: RepeatedTask?
@@ -35,8 +35,8 @@ final class PeerProbes {
 
     func stop() { timer?.cancel() }
 
-    /// Requests a probe from every peer, so that they read this member's ``ChecksumHeader`` before the next regular
-    /// one.
+    /// Asks every peer to probe this member now, so that the peers read its ``ChecksumHeader`` before their next
+    /// regular probe.
     func requestProbes() { probeAll(headers: [PeerHeader.from: core.identity.localID.description]) }
 
     /// Probes a peer that has requested it. Anyone can send such a request, so there is a limit for each peer
@@ -49,7 +49,8 @@ final class PeerProbes {
         probe(peer, headers: [:])
     }
 
-    /// Reports a peer's program now if no probe has yet. The standby connections stay free.
+    /// Finds out whether a peer is Martlet or etcd and reports it to the member, unless a probe already has. It uses a
+    /// connection of its own, so that the standby connections stay free.
     func identify(_ id: MemberID, then finish: @escaping () -> Void) {
         guard reportedAsMartlet[id] == nil, let url = core.peer(id)?.urls.current else { return finish() }
         SinglePeerRequest.send(
@@ -91,7 +92,7 @@ final class PeerProbes {
             reportImplementation(in: response, of: id)
             peer.metrics.roundTrips.observe(response.roundTrip.inSeconds)
             guard let theirs = Self.milliseconds(of: response.body) else { return }
-            // Its clock was read half a round trip ago.
+            // The peer read its clock about half a round trip ago.
             let difference = Duration.milliseconds(core.clock.unixMilliseconds() - theirs) - response.roundTrip / 2
             peer.metrics.clockDifference = difference.inSeconds
             if difference > PeerLimits.clockDifference || difference < .zero - PeerLimits.clockDifference {
@@ -122,7 +123,7 @@ final class PeerProbes {
     }
 
     private func probeFailed(_ id: MemberID, _ error: any Error) {
-        // An old reading would vouch for a clock that has stepped since.
+        // Forget the clock difference: the peer's clock may have been stepped since it was measured.
         core.peer(id)?.metrics.clockDifference = nil
         warn(id, "prober detected unhealthy status", ["error": "\(NetworkErrorText.text(error))"])
     }
@@ -132,7 +133,8 @@ final class PeerProbes {
         core.logger.warning(message, metadata: ids.merging(fields) { $1 })
     }
 
-    /// `{"OK":true,"Now":"2026-11-23T20:20:51.430793107Z"}`: its time in milliseconds since 1970.
+    /// Returns the time, in milliseconds since 1970, in a probe response such as
+    /// `{"OK":true,"Now":"2026-11-23T20:20:51.430793107Z"}`.
     private static func milliseconds(of body: [UInt8]) -> Int64? {
         guard let text = (try? JSON.parse(body))?["Now"]?.string else { return nil }
         return RFC3339.milliseconds(of: text)

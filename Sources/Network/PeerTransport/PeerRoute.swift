@@ -2,16 +2,16 @@ internal import Base
 
 /// The two kinds of stream between members.
 package enum StreamKind: String, Sendable, CaseIterable {
-    /// Appends only, in the compact form.
+    /// The stream for appends, which uses a compact encoding.
     case append = "msgapp"
-    /// All other messages.
+    /// The general stream, for all messages other than appends.
     case message = "message"
 }
 
-/// Where a request on the peer listener goes. Reference: docs/formats/peer.md.
+/// The endpoint that a request on the peer listener addresses. Reference: docs/formats/peer.md.
 enum PeerRoute: Equatable {
     case pipeline
-    /// The last part of the path is the sender's ID.
+    /// A request to open a raft stream. The last part of its path is the sender's ID.
     case stream(StreamKind, from: MemberID)
     case snapshot
     case probing
@@ -22,20 +22,20 @@ enum PeerRoute: Equatable {
     case downgradeEnabled
     case leases
     case leasesInternal
-    /// Martlet's own: the member is to compare its data with the others'.
+    /// Martlet's own route that asks the member to compare its data with the other members'.
     case divergence
-    /// Martlet's own: a copy of the member's database.
+    /// Martlet's own route that returns a copy of the member's database.
     case database
-    /// Martlet's own: the member's state, for the console of another.
+    /// Martlet's own route that returns the member's state, for another member's console.
     case report
-    /// Martlet's own: renewals of several leases.
+    /// Martlet's own route that renews several leases in one request.
     case renewals
 
     private static let streamPrefix = "/raft/stream/"
     private static let promotePrefix = "/members/promote/"
 
-    /// The endpoint of a path, and the one method that it takes; nil for any.
-    /// - Parameter uri: path and query.
+    /// Finds the endpoint that a request's path names.
+    /// - Parameter uri: the request's path and query.
     init(uri: String) throws(PeerRefusal) {
         let path = String(uri.prefix { $0 != "?" })
         switch path {

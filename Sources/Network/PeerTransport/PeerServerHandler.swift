@@ -22,9 +22,10 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var state = State.idle
     /// Whether the peer may send more requests over this connection.
     private var keepsAlive = true
-    /// The requests that have begun on this connection.
+    /// The number of requests that have begun on this connection.
     private var requests: UInt64 = 0
-    /// The peer is silent because it waits for this member, as for the check of a snapshot or for a hash.
+    /// True while the peer waits for this member's response, such as a hash or the check of a snapshot. The read
+    /// timeout does not close the connection then.
     private var isAwaited: Bool = false
 
     private enum State {
@@ -41,7 +42,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     /// - Parameters:
-    ///   - bodyEncoder: the channel's, for a response that becomes a stream.
+    ///   - bodyEncoder: the encoder in the channel's pipeline, for a response that becomes a stream.
     ///   - servesDatabase: whether the peer may fetch the database.
     init(_ core: TransportCore, _ endpoints: PeerEndpoints, bodyEncoder: ChunkedBodyEncoder, servesDatabase: Bool) {
         self.core = core
@@ -82,7 +83,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        // The reader of a stream sends nothing; the writer detects a reader that has stopped.
+        // Ignore the read timeout on a stream: its reader sends nothing, and `OutgoingStream` detects a reader that has
+        // stopped.
         if event is IdleStateHandler.IdleStateEvent, case .stream = state { return }
         if event is IdleStateHandler.IdleStateEvent, case .database(let response) = state, response.hasProgressed() {
             return
@@ -94,7 +96,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if event as? ChannelEvent == .inputClosed, case .stream = state { context.close(promise: nil) }
     }
 
-    /// The peer has disconnected, or sent invalid HTTP.
+    /// Closes the connection when the peer has disconnected or sent invalid HTTP.
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
     // MARK: Requests
@@ -105,8 +107,8 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if let method = route.method, head.method.rawValue != method {
             throw .methodNotAllowed(allow: method)
         }
-        // A page can send any header to a port that it has given a name of its own (DNS rebinding), but it cannot leave
-        // out these two. No member sends them.
+        // Refuse requests from browsers. With DNS rebinding a web page can send any header to this port, but it cannot
+        // omit `Origin` and `Accept-Language`. No member sends either.
         if head.headers.contains(name: "Origin") || route.isGuarded && head.headers.contains(name: "Accept-Language") {
             throw .forbidden("this port serves members, not web pages")
         }
@@ -164,7 +166,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
 
     private func beginDatabase(_ introduction: PeerIntroduction) throws(PeerRefusal) {
         guard let from = introduction.from, core.peer(from) != nil else { throw .senderNotFound }
-        // The ID is not secret: without certificates any client could send it.
+        // A member's ID is not secret: without certificates, any client could claim it and get the database.
         guard servesDatabase else {
             core.logger.warning(
                 "refused to send the database to a member without a verified certificate",

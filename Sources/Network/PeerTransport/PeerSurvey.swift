@@ -2,8 +2,8 @@ internal import Base
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Asks the other members for their reports, when a console wants them. However many ask, there is one round at a time,
-/// and at most two in a second. Used on its event loop only.
+/// Collects the other members' reports for the console. However many callers ask, only one round of requests runs at a
+/// time, and at most two run in a second. Used on its event loop only.
 final class PeerSurvey {
     private static let timeout: TimeAmount = .seconds(1)
     private static let validity: TimeAmount = .milliseconds(500)
@@ -13,13 +13,13 @@ final class PeerSurvey {
     private var connections: [MemberID: PersistentConnection] = [:]
     private var reports: [MemberID: JSON] = [:]
     private var validUntil: NIODeadline = .distantPast
-    /// Members that have not answered in this round.
+    /// The number of members that have not answered in this round.
     private var remaining: Int = 0
     private var waiting: [([MemberID: JSON]) -> Void] = []
 
     init(_ core: TransportCore) { self.core = core }
 
-    /// - Parameter finish: called once, with the reports of those that have answered in time.
+    /// - Parameter finish: called once, with the reports of the members that have answered in time.
     func ask(_ finish: @escaping ([MemberID: JSON]) -> Void) {
         if core.peers.isEmpty { return finish([:]) }
         if core.eventLoop.now < validUntil { return finish(reports) }
@@ -47,7 +47,7 @@ final class PeerSurvey {
         connection.send(request, to: url) { [weak self] result in
             guard let self else { return }
             let response: ReceivedResponse? = try? result.get()
-            // An etcd tells only its version.
+            // etcd has no route for reports, so ask it for its version instead.
             if response?.status == 404, path != "/version" {
                 return self.request("/version", from: id, at: url, over: connection)
             }

@@ -6,12 +6,12 @@ internal import NIOHTTP1
 struct PeerRequest {
     var method: HTTPMethod
     var path: String
-    /// Besides the host and the length of the body.
+    /// The headers to send in addition to `Host` and `Content-Length`.
     var headers: HTTPHeaders = [:]
     var body: [UInt8] = []
-    /// For connecting, if there is no connection yet, and for the response.
+    /// The timeout for the whole request, including the dial if there is no connection yet.
     var timeout: TimeAmount
-    /// Bytes of the response's body.
+    /// The maximum size of the response's body, in bytes.
     var responseLimit = PeerLimits.responseBytes
 }
 
@@ -20,14 +20,14 @@ struct ReceivedResponse: Sendable {
     var status: Int
     var headers: HTTPHeaders
     var body: [UInt8]
-    /// From the request to the end of the response, without the time to connect.
+    /// The time from writing the request to the end of the response. It excludes the time to connect.
     var roundTrip: Duration
 }
 
 /// A connection to a peer that is kept between requests. It carries one request at a time. Used on its event loop only.
 final class PersistentConnection {
     private let connector: PeerConnector
-    /// nil when there is no connection, and none is being established.
+    /// The current connection, or nil if none is open or being established.
     private var connection: SingleConnection?
     private var exchange: Exchange?
     private var deadline: Scheduled<Void>?
@@ -53,14 +53,14 @@ final class PersistentConnection {
         return connection.address == PeerAddress(url: url)
     }
 
-    /// Connects, if there is no connection: the next request can be sent at once.
+    /// Connects if there is no connection, so that the next request can be sent at once.
     func open(to url: String) {
         guard connection == nil, let address = PeerAddress(url: url) else { return }
         connect(to: address)
     }
 
     /// Sends a request, connecting first if need be. Not to be called while another one is in progress.
-    /// - Parameter finish: called once, on the event loop; not if `close()` comes before.
+    /// - Parameter finish: called once, on the event loop, unless `close()` is called first.
     func send(_ request: PeerRequest, to url: String, finish: @escaping (Result<ReceivedResponse, any Error>) -> Void) {
         precondition(!isBusy)
         guard let address = PeerAddress(url: url) else { return finish(.failure(PeerFailure.noAddress(url))) }
@@ -115,7 +115,7 @@ final class PersistentConnection {
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    /// A connection is kept after a complete response only.
+    /// Finishes the request in progress. The connection is kept only after a complete response.
     private func end(_ result: Result<ReceivedResponse, any Error>) {
         let finish = exchange?.finish
         if case .success = result {
@@ -157,7 +157,8 @@ final class PersistentConnection {
     fileprivate func closed(_ error: (any Error)?) {
         guard let connection else { return }
         self.connection = nil
-        // A peer closes idle connections, and may do so while a request is in transit.
+        // Retry an unanswered GET on a reused connection: the peer may have closed the connection as idle while the
+        // request was in transit.
         if let exchange, exchange.head == nil, exchange.request.method == .GET, connection.uses > 1 {
             return connect(to: connection.address)
         }
@@ -169,9 +170,9 @@ final class PersistentConnection {
 private final class SingleConnection: ResponseReceiver {
     let address: PeerAddress
     private weak var owner: PersistentConnection?
-    /// nil while it is being connected.
+    /// The channel, or nil while the dial is in progress.
     var channel: (any Channel)?
-    /// Requests that were written to it.
+    /// The number of requests that were written to this connection.
     var uses = 0
 
     init(to address: PeerAddress, of owner: PersistentConnection) {

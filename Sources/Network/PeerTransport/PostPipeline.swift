@@ -5,17 +5,17 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
 
-/// Posts messages one by one to a peer that has no streams open yet, over one connection that is kept. Used on its
-/// event loop only.
+/// Sends raft messages as individual POSTs, over one persistent connection, to a peer that has no streams open yet.
+/// Used on its event loop only.
 final class PostPipeline {
     private let core: TransportCore
     private let peer: MemberID
     private let connection: PersistentConnection
     var urls: PeerURLs
-    /// The first one is being posted.
+    /// The messages to send. The first is the one in flight.
     private var queue: [Message] = []
     private var isStopped = false
-    /// Called with the outcome of each post, for the peer's record.
+    /// Called with the outcome of each post, to update the peer's activity and metrics.
     var onOutcome: (Result<Void, any Error>) -> Void = { _ in }
 
     init(_ core: TransportCore, to peer: MemberID, urls: PeerURLs) {
@@ -25,7 +25,8 @@ final class PostPipeline {
         connection = PersistentConnection(core.connector)
     }
 
-    /// - Returns: false when there are too many already.
+    /// Queues a message for posting.
+    /// - Returns: false if the message is dropped, because the queue is full or the pipeline has stopped.
     func post(_ message: Message) -> Bool {
         guard !isStopped, queue.count < PeerLimits.queuedPosts else { return false }
         queue.append(message)
@@ -59,7 +60,7 @@ final class PostPipeline {
         }
     }
 
-    /// Drops everything in the queue: raft sends what matters again.
+    /// Handles a failed post by dropping all queued messages. Raft resends what it still needs.
     private func failed(_ error: any Error) {
         queue.removeAll()
         connection.close()
@@ -70,7 +71,7 @@ final class PostPipeline {
 }
 
 extension TransportCore {
-    /// The request that brings a message, whose bytes are counted as sent.
+    /// Returns the POST request that carries a raft message, and counts the message's bytes as sent.
     func request(posting message: Message) -> PeerRequest {
         var body: [UInt8] = []
         message.encode(to: &body)

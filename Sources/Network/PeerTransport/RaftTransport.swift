@@ -18,32 +18,34 @@ internal import Synchronization
 /// try await transport.start(identity, host: member, listeningAt: ["http://127.0.0.1:2380"])
 /// ```
 ///
-/// All of it runs on one event loop. Work that the member submits before `start` is queued.
+/// The whole transport runs on one event loop. Work that the member submits before `start` is queued.
 package final class RaftTransport: PeerNetwork {
     package struct Settings: Sendable {
         package var disk: any Disk
         package var clock: any Clock
         /// Where databases that a leader sends are stored: the directory of raft's snapshots.
         package var snapshotDirectory: String
-        /// Checks each of them before it is kept.
+        /// Checks each database that a leader sends, before it is kept.
         package var checkDatabase: DatabaseCheck
         package var diskThreads: NIOThreadPool
         package var electionTimeout: Duration
         /// Timeout of requests to a peer or to the member.
         package var requestTimeout: Duration
-        /// Bytes a second of all databases that are sent to peers; 0 is no limit.
+        /// The rate limit, in bytes per second, for all databases that are sent to peers together; 0 means no limit.
         package var snapshotBytesPerSecond: UInt64
         /// Counts the connections of peers.
         package var connectionLimit: ConnectionLimit
-        /// For `https` URLs of this member; nil: it cannot listen at such.
+        /// The TLS configuration for this member's `https` peer URLs. If it is nil, the member cannot listen on such
+        /// URLs.
         package var listenTLS: ServerTLS?
-        /// For `https` URLs of other members; nil: they cannot be dialled.
+        /// The TLS configuration for dialling other members' `https` URLs. If it is nil, such URLs cannot be dialled.
         package var dialTLS: ClientTLS?
-        /// The local address of the connections to other members; nil: the system chooses.
+        /// The local address of the connections to other members, or nil to let the system choose.
         package var source: SocketAddress?
         /// Whether members without a verified certificate may fetch the database.
         package var servesDatabaseInsecurely: Bool
-        /// How long the receiver of a snapshot may take none of it, and after its end again for each GiB.
+        /// How long the receiver of a snapshot may accept no data before the transfer fails. After the last byte, it
+        /// gets this time again for each GiB to respond.
         package var snapshotSilence: Duration = .seconds(60)
         /// Whether other processes may listen on the same ports.
         package var reusesPorts: Bool = false
@@ -93,8 +95,8 @@ package final class RaftTransport: PeerNetwork {
         case .first: wake()
         case .behindOthers: break
         case .refused:
-            // The event loop has been blocked for long. Raft copes with lost messages, but the other work is not
-            // repeated.
+            // The mailbox is full, so the event loop has been blocked for a long time. Drop the messages, which raft
+            // tolerates, but queue the other work, which is never retried.
             work.messages = []
             if !work.isEmpty, self.work.post(contentsOf: CollectionOfOne(work)) { wake() }
         }
@@ -119,7 +121,7 @@ package final class RaftTransport: PeerNetwork {
     }
 
     /// Starts to process work and to listen for peers.
-    /// - Throws: when an address cannot be listened at.
+    /// - Throws: `PeerListenError` if one of the URLs cannot be bound.
     package func start(_ identity: PeerIdentity, host: any PeerHost, listeningAt urls: [String]) async throws {
         let settings = settings
         let logger = logger
@@ -155,7 +157,7 @@ package final class RaftTransport: PeerNetwork {
         return try await path.futureResult.get()
     }
 
-    /// From now on passes connections of peers that do not speak HTTP/1 to another server.
+    /// Shares the peer port with another server, which from now on gets the connections that do not speak HTTP/1.
     ///
     /// etcd up to 3.5 answers gRPC on its peer ports, too.
     /// - Parameter divide: completes the pipeline of a connection: by its own handlers, or by the closure for HTTP/1.
@@ -217,15 +219,15 @@ package final class RaftTransport: PeerNetwork {
             PeerServerHandler(core, core.endpoints, bodyEncoder: bodyEncoder, servesDatabase: servesDatabase))
     }
 
-    /// Reads the transport's statistics; `body` is called with them on the transport's event loop, not at all when that
-    /// has ended.
+    /// Calls `body` with the transport's statistics, on the transport's event loop. If that loop has shut down, `body`
+    /// is not called.
     package func withStatistics(_ body: @escaping @Sendable (NetworkStatistics) -> Void) {
         let boxed = core
         eventLoop.execute { body(boxed.value?.statistics ?? NetworkStatistics()) }
     }
 
-    /// Asks the other members for their state; `body` is called on the transport's event loop with the reports of those
-    /// that have answered in time.
+    /// Asks the other members for their state. `body` is called on the transport's event loop, with the reports of the
+    /// members that have answered in time.
     package func survey(_ body: @escaping @Sendable ([MemberID: JSON]) -> Void) {
         eventLoop.execute { [core] in
             guard let core = core.value else { return body([:]) }
@@ -233,7 +235,8 @@ package final class RaftTransport: PeerNetwork {
         }
     }
 
-    /// The member is about to stop: messages that it no longer takes are dropped without a warning.
+    /// Announces that the member is about to stop. From then on, messages that it does not accept are dropped without a
+    /// warning.
     package func memberStops() {
         let boxed = core
         eventLoop.execute { boxed.value?.memberStops = true }
@@ -249,7 +252,7 @@ package final class RaftTransport: PeerNetwork {
         for channel in channels { try? await channel.close() }
         let boxed = core
         try? await eventLoop.submit { boxed.value?.stop() }.get()
-        // It refers to the clients' server, which refers to this transport.
+        // Break a reference cycle: the router refers to the server for clients, which refers to this transport.
         router.withLock { $0 = nil }
     }
 }
@@ -258,7 +261,7 @@ package final class RaftTransport: PeerNetwork {
 package typealias ConnectionRouter =
     @Sendable (_ channel: any Channel, _ http1: @escaping @Sendable (any Channel) throws -> Void) throws -> Void
 
-/// An address for peers that cannot be listened at.
+/// The error for a peer URL on which the member cannot listen.
 package struct PeerListenError: Error, CustomStringConvertible {
     package var url: String
     package var reason: String

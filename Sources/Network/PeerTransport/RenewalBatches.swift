@@ -3,11 +3,11 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOCore
 
-// Renewals that reach a follower together go in one request to a Martlet leader that has no ``CallTunnel``. By etcd's
-// route each takes a connection of its own, and an HTTP exchange that costs several times as much as the renewal.
-// Format: docs/formats/peer.md, "Leases".
+// Lease renewals that reach a follower together are sent in one request, if the leader is a Martlet without a
+// ``CallTunnel``. On etcd's route each renewal takes a connection of its own, and an HTTP exchange that costs several
+// times as much as the renewal. Format: docs/formats/peer.md, "Leases".
 
-/// What the response to a batch has in place of a lease's TTL.
+/// The negative codes that the response to a batch has in place of a TTL, for a lease that was not renewed.
 private enum RenewalOutcome: Int64 {
     case notFound = -1, refused = -2, pending = -3
 }
@@ -34,7 +34,8 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
-    /// Sends the lease requests at the end of the event loop's iteration. None waits for a batch to fill.
+    /// Forwards lease requests to the leader, through its tunnel if it has one, and otherwise over HTTP at the end of
+    /// this iteration of the event loop. No request waits for a batch to fill.
     func forward(_ requests: [ForwardedLeaseRequest]) {
         for request in requests {
             if let leader = peer(request.leader), leader.takesCalls {
@@ -49,7 +50,8 @@ extension TransportCore {
     private func sendLeaseRequests() {
         let requests = exchange(&leaseRequests, with: [])
         guard !isStopped, let leader = requests.last?.leader else { return }
-        // A member that has just started gets a burst before its first probe.
+        // Treat a leader that has not been probed yet as a Martlet, because a member that has just started gets a burst
+        // of renewals before its first probe.
         let isEtcd = probes?.reportedAsMartlet[leader] == false
         var batch: [ForwardedLeaseRequest] = []
         for next in requests {
@@ -78,7 +80,8 @@ extension TransportCore {
             guard response.status == 200, let values = try? WireMessage(response.body).elements(1),
                 values.count == batch.count
             else {
-                // etcd and Martlet 0.3.0 lack the route, and a proxy between the members may not pass it.
+                // Fall back to single requests: etcd and Martlet 0.3.0 lack the batch route, and a proxy between the
+                // members may not pass it.
                 for next in batch { forwardOverHTTP(next) }
                 return
             }
@@ -94,7 +97,8 @@ extension TransportCore {
             }
             guard !answers.isEmpty else { return retry(batch) }
             report(.leasesAnswered(answers))
-            // Among new renewals these could be passed over for ever.
+            // Retry the pending renewals as a batch of their own. Mixed with new renewals, they could stay pending
+            // forever.
             if !pending.isEmpty { renew(pending, at: leader) }
         }
     }

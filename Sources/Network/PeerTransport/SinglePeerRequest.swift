@@ -2,7 +2,7 @@ internal import Base
 internal import NIOCore
 internal import NIOHTTP1
 
-/// One request on a connection of its own, with its complete response: `/members`, `/version`, promotions.
+/// Sends one request, such as `/members` or `/version`, on a connection of its own, and collects the complete response.
 enum SinglePeerRequest {
     /// Sends the request. `finish` is called once, on the event loop.
     static func send(

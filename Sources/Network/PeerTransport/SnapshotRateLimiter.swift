@@ -1,21 +1,22 @@
 package import Platform
 
-/// Limits the total rate of the database snapshots that a member sends: each piece reserves the next free time. Holds
-/// only the state; the caller reads the clock.
+/// Limits the total rate of the database snapshots that a member sends. Each piece reserves the next free time slot.
+/// The type holds only the state; the caller reads the clock.
 package struct SnapshotRateLimiter: Sendable {
-    /// 0 is no limit.
+    /// The rate limit; 0 means no limit.
     package let bytesPerSecond: UInt64
-    /// When the bytes let through so far have used up their time.
+    /// The end of the time that has been reserved so far, which is when the next piece may be sent.
     private var free = Instant(nanoseconds: 0)
 
     /// The smallest size of a piece of a database.
     private static let shortestPiece = 16 << 10
-    /// Pieces that make one second's worth, so that a limited snapshot flows instead of coming in bursts.
+    /// The number of pieces into which one second's bytes are split, so that a limited snapshot flows evenly and not in
+    /// bursts.
     private static let piecesPerSecond: UInt64 = 10
 
     package init(bytesPerSecond: UInt64) { self.bytesPerSecond = bytesPerSecond }
 
-    /// Bytes that are read and sent in one go.
+    /// The size of the pieces in which a database is read and sent.
     package var pieceBytes: Int {
         guard bytesPerSecond > 0 else { return PeerLimits.snapshotChunkBytes }
         let piece = Int(clamping: bytesPerSecond / Self.piecesPerSecond)
@@ -26,16 +27,17 @@ package struct SnapshotRateLimiter: Sendable {
     /// - Returns: how long to wait before they are sent.
     package mutating func wait(for count: Int, at now: Instant) -> Duration {
         guard bytesPerSecond > 0 else { return .zero }
-        // Unused time does not accumulate.
+        // Start no earlier than now, so that idle time does not build up into a burst.
         let start = max(free, now)
         free = start + .nanoseconds(Int64(Double(count) / Double(bytesPerSecond) * 1e9))
         return start - now
     }
 }
 
-/// The progress of a snapshot, for lines in the log: by bytes, and by time where it is slow.
+/// Decides when to log the progress of a snapshot transfer: after a number of bytes, or after a time if the transfer is
+/// slow.
 package struct SnapshotProgress: Sendable {
-    /// Bytes and time between two lines.
+    /// A progress line is logged after this many bytes or after `timeInterval`, whichever comes first.
     package static let bytesInterval: Int64 = 256 << 20
     package static let timeInterval: Duration = .seconds(10)
 
@@ -49,7 +51,7 @@ package struct SnapshotProgress: Sendable {
         last = (0, now)
     }
 
-    /// - Returns: the fields to log after so many sent bytes; nil when no line is due yet.
+    /// - Returns: the fields of the progress line for `sent` bytes, or nil if no line is due yet.
     package mutating func line(sent: Int64, at now: Instant) -> [(name: String, value: String)]? {
         guard sent < size, sent - last.bytes >= Self.bytesInterval || now - last.time >= Self.timeInterval else {
             return nil

@@ -24,7 +24,8 @@ final class SnapshotReceiver {
     private var writer: DatabaseWriteBehind?
     private let pause: (Bool) -> Void
     private let start: Instant
-    /// The sender's record, which counts it as in progress; nil until the envelope has been read, and after its end.
+    /// The sender's metrics, which count this snapshot as in progress. It is nil until the envelope has been read, and
+    /// again after the transfer has ended.
     private var record: PeerMetrics?
 
     /// - Parameter pause: called with true when the sender should pause, and with false when it should go on.
@@ -78,7 +79,7 @@ final class SnapshotReceiver {
         guard let metadata = message.snapshot?.metadata, metadata.index > .zero else {
             return fail(Self.notDecoded("no snapshot"))
         }
-        // Checked before the database is stored.
+        // Check the sender and the receiver now, so that the database of a refused snapshot is not stored.
         if let refusal = core.refusal(of: message) { return fail(refusal) }
         core.logger.info(
             "receiving database snapshot",
@@ -126,10 +127,11 @@ final class SnapshotReceiver {
         writer?.discard()
     }
 
-    /// The connection broke before the body's end.
+    /// Fails the transfer because the connection broke before the end of the body.
     func abort() { fail(.failed("failed to save KV snapshot (unexpected EOF)")) }
 
-    /// The body has ended. `body` gets the message once the database is durable, or the error.
+    /// Finishes the transfer at the end of the request's body. The closure gets the message once the database is
+    /// durable, or else the refusal.
     func end(_ body: @escaping (Result<Message, PeerRefusal>) -> Void) {
         if case .envelope = stage { fail(Self.notDecoded(buffer.readableBytes == 0 ? "EOF" : "unexpected EOF")) }
         switch stage {

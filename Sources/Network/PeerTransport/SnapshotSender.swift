@@ -26,7 +26,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
     private var deadline: Scheduled<Void>?
     private var progress: SnapshotProgress
 
-    /// Bytes kept of the peer's response.
+    /// The number of bytes to keep of the peer's response body.
     private static let responseBytes = 512
 
     /// - Parameter finish: called once, on the event loop, with the error if the snapshot did not arrive.
@@ -86,7 +86,8 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         expire(in: core.snapshotSilence)
     }
 
-    /// A receiver that hangs must not keep the log and the file's pages for good.
+    /// Restarts the transfer's timeout. Without one, a receiver that hangs would pin the raft log and the backend's
+    /// pages forever.
     private func expire(in timeout: TimeAmount) {
         guard finish != nil else { return }
         deadline?.cancel()
@@ -94,10 +95,11 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         deadline = core.eventLoop.scheduleTask(in: timeout) { bound.value.end(PeerFailure.timeout) }
     }
 
-    /// The socket has taken a piece.
+    /// Extends the timeout, because the socket has accepted a piece.
     private func progressed() {
         guard status == nil else { return }
-        // The receiver syncs and checks all of the database before it responds.
+        // After the last byte, allow time for each GiB: the receiver syncs and checks the whole database before it
+        // responds.
         expire(in: core.snapshotSilence * (hasWrittenAll ? 1 + size >> 30 : 1))
     }
 
@@ -131,7 +133,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
 
     func received(_ head: HTTPResponseHead) {
         status = Int(head.status.code)
-        // The rest of the response must arrive soon.
+        // The peer has begun to respond, so allow only a short time for the rest of the response.
         expire(in: PeerLimits.postTimeout)
     }
 

@@ -4,15 +4,15 @@ package import Platform
 /// Checks the database of a snapshot at an index, and throws if it cannot be installed. Blocks.
 package typealias DatabaseCheck = @Sendable (_ path: String, _ index: LogIndex) throws -> Void
 
-/// Stores databases that leaders send until the member installs them: next to the raft snapshots, named by their index.
-/// Calls block.
+/// Stores the databases that leaders send until the member installs them. The files are kept next to the raft
+/// snapshots, and named by their index. All methods block on the disk.
 package struct SnapshotStorage: Sendable {
     let disk: any Disk
     private let clock: any Clock
     let directory: String
     let check: DatabaseCheck
 
-    /// - Parameter check: run before a database gets the name that the member looks for.
+    /// - Parameter check: validates a database before it is renamed to the name that the member looks for.
     package init(disk: any Disk, clock: any Clock, directory: String, check: @escaping DatabaseCheck) {
         self.disk = disk
         self.clock = clock
@@ -25,14 +25,14 @@ package struct SnapshotStorage: Sendable {
         try disk.open("\(directory)/tmp\(number)", .truncate)
     }
 
-    /// - Returns: how long it took.
+    /// Syncs the file, and returns how long that took.
     func sync(_ file: any DiskFile) throws(DiskError) -> Duration {
         let start = clock.now()
         try file.sync()
         return clock.now() - start
     }
 
-    /// Renames a synced database, durably, to the name that the member looks for, if it can be used.
+    /// Checks a synced database and, if it is valid, durably renames it to the name that the member looks for.
     func finish(_ file: any DiskFile, index: UInt64) throws {
         try file.close()
         try check(file.path, LogIndex(index))
@@ -44,7 +44,7 @@ package struct SnapshotStorage: Sendable {
     package func keep(_ file: any DiskFile) throws(DiskError) { try file.close() }
 
     func discard(_ file: any DiskFile) {
-        // A file left behind is removed at the next start.
+        // Ignore errors: a file that is left behind is removed at the next start.
         try? file.close()
         try? disk.remove(file.path)
     }

@@ -2,11 +2,11 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
 
-/// Open and mostly idle connections to a peer, for urgent messages while its streams are stuck: when acknowledgements
-/// are missing, the kernel holds back data on a connection that has sent something lately, but not the first bytes on
-/// an idle one. Used on its event loop only.
+/// Keeps open, mostly idle connections to a peer, for urgent messages while its streams are stuck. When TCP
+/// acknowledgements are missing, the kernel holds back data on a connection that has recently sent something, but not
+/// the first bytes on an idle connection. Used on its event loop only.
 ///
-/// Probes keep them open, one after the other.
+/// The probes use the connections in turn, which keeps them open.
 final class StandbyConnections {
     static let count = 2
 
@@ -23,7 +23,7 @@ final class StandbyConnections {
         }
 
         var url: String { urls.current ?? "" }
-        /// Open, without a request in progress.
+        /// Whether the connection is open and has no request in progress.
         var isReady: Bool { connection.isReady(for: url) }
     }
 
@@ -32,13 +32,15 @@ final class StandbyConnections {
         standbys = (0..<Self.count).map { _ in Standby(PersistentConnection(core.connector), urls: urls) }
     }
 
-    /// To be called when the peer can be reached, without waiting for the next probe.
+    /// Opens the closed connections. Call this when the peer has become reachable, so that they need not wait for the
+    /// next probe.
     func open() {
         for standby in standbys { standby.connection.open(to: standby.url) }
     }
 
-    /// - Parameter index: the round-robin index of the connection to use if all are open; a closed one comes first.
-    ///   While all others await responses no request is sent: the last one stays free, and is only opened.
+    /// Sends a probe over one of the connections, preferring a closed one. The last free connection is kept for urgent
+    /// messages: if all others await responses, it is only opened and no request is sent.
+    /// - Parameter index: the round-robin index of the connection to use if all are open.
     func send(
         _ request: PeerRequest, roundRobinIndex index: Int,
         finish: @escaping (Result<ReceivedResponse, any Error>) -> Void

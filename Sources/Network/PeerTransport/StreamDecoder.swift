@@ -2,15 +2,16 @@ package import NIOCore
 package import RaftCore
 
 /// Decodes a stream from the pieces in which it arrives. Only a frame that spans several pieces is copied; the others
-/// are decoded where they are. After an error it must not be used again.
+/// are decoded in place. The decoder must not be used again after an error.
 package struct StreamDecoder {
-    /// The buffer has room for up to so many times what has arrived of a frame, whose length is only a claim.
+    /// The buffer for an incomplete frame grows to at most this multiple of the bytes received, because the length that
+    /// the frame announces is not trusted.
     private static let growth: Int = 32
 
-    /// Nil for the general stream.
+    /// The decoder for an append stream, or nil if this is the general stream.
     private var appends: AppendFrameDecoder?
     private var messages: MessageFrameDecoder = MessageFrameDecoder()
-    /// The beginning of a frame.
+    /// The bytes received so far of an incomplete frame.
     package private(set) var rest: ByteBuffer = ByteBuffer()
 
     package init(appends: AppendFrameDecoder?) { self.appends = appends }
@@ -24,7 +25,7 @@ package struct StreamDecoder {
         }
     }
 
-    /// Moves as many bytes as the decoder needs to go on.
+    /// Moves from `piece` to `rest` only as many bytes as the decoder needs to make progress.
     private mutating func extendRest(from piece: inout ByteBuffer) {
         let needed: Int = appends?.bytesNeeded(in: rest) ?? rest.bytesOfFrame(lengthAt: 0)
         precondition(needed > rest.readableBytes, "a whole frame was not decoded")
@@ -41,8 +42,8 @@ package struct StreamDecoder {
 }
 
 extension ByteBuffer {
-    /// The bytes up to the end of a frame whose length stands at `offset`; up to the end of that length if it is not
-    /// all there.
+    /// Returns the number of bytes up to the end of a frame whose length field is at `offset`. If that field is
+    /// incomplete, returns the number of bytes up to the field's end.
     func bytesOfFrame(lengthAt offset: Int) -> Int {
         let length: UInt64 = getInteger(at: readerIndex + offset) ?? 0
         return offset + MemoryLayout<UInt64>.size + Int(min(length, UInt64(PeerLimits.messageBytes)))

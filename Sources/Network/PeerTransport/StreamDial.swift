@@ -1,5 +1,5 @@
-/// State machine of one stream that this member reads: dialled, attached, lost, dialled again, as long as the peer is a
-/// member. The caller opens the sockets and sets the timers.
+/// The state machine that keeps one incoming stream connected: it dials, attaches, and redials after a loss, as long as
+/// the peer is a member. The caller performs the returned actions: it opens the sockets and sets the timers.
 package struct StreamDial: Sendable {
     package enum State: Equatable, Sendable {
         case idle
@@ -38,20 +38,21 @@ package struct StreamDial: Sendable {
         return .dial(attempt: attempt)
     }
 
-    /// The peer has accepted the request.
+    /// Records that the peer has accepted the request for the stream.
     package mutating func accepted(_ attempt: Int) {
         guard state == .dialling(attempt: attempt) else { return }
         state = .attached(attempt: attempt)
     }
 
-    /// The dial has failed, was refused, or the stream is lost. Reports of earlier attempts are ignored.
+    /// Records that the dial has failed or was refused, or that the stream is lost. Reports about earlier attempts are
+    /// ignored.
     package mutating func lost(_ attempt: Int) -> Action {
         guard state == .dialling(attempt: attempt) || state == .attached(attempt: attempt) else { return .nothing }
         state = .waiting(attempt: attempt)
         return .wait(attempt: attempt)
     }
 
-    /// The redial interval is over.
+    /// Records that the redial interval is over, and starts the next attempt.
     package mutating func waited(_ attempt: Int) -> Action {
         guard state == .waiting(attempt: attempt) else { return .nothing }
         return dial(attempt + 1)

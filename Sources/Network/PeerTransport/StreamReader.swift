@@ -13,7 +13,8 @@ final class StreamReader {
     private let kind: StreamKind
     private let core: TransportCore
     private weak var peer: Peer?
-    /// Kept here because a stream may still receive bytes when its peer has been removed.
+    /// The peer's metrics. The reader holds them itself, because a stream may still receive bytes after its peer has
+    /// been removed.
     private let record: PeerMetrics
     private var dial = StreamDial()
     private var connection: Connection?
@@ -30,7 +31,7 @@ final class StreamReader {
     /// Whether the stream is attached, and the peer has said that it takes ``CallFrame``s.
     var takesCalls: Bool { isAttached && connection?.takesCalls == true }
 
-    /// Where the stream reaches the peer; nil while it is not attached.
+    /// The URL and address to which the stream is connected, or nil while it is not attached.
     var target: PeerTarget? { isAttached ? connection?.target : nil }
 
     func start() { perform(dial.start()) }
@@ -108,7 +109,8 @@ final class StreamReader {
         return true
     }
 
-    /// Why a stream is not read although the peer has accepted the request.
+    /// Returns the reason to reject a stream that the peer has accepted, which is another cluster ID or too old a
+    /// version. Returns nil if there is none.
     private func mismatch(of head: HTTPResponseHead) -> PeerFailure? {
         let cluster = head.headers.first(name: PeerHeader.clusterID) ?? ""
         guard cluster == core.identity.clusterID.description else { return .otherCluster(cluster) }
@@ -119,7 +121,7 @@ final class StreamReader {
         return nil
     }
 
-    /// The reason for a refusal, by either side.
+    /// Returns why the stream was refused, either by the peer or by this member.
     private func refusal(_ head: HTTPResponseHead, _ text: [UInt8]) -> PeerFailure {
         if head.status == .ok, let mismatch = mismatch(of: head) { return mismatch }
         let text = String(decoding: text, as: UTF8.self).prefix { $0 != "\n" }
@@ -141,7 +143,7 @@ final class StreamReader {
         private var isHungUp = false
         private var failure: (any Error)?
 
-        /// Bytes kept of a refusal's text.
+        /// The number of bytes to keep of a refusal's text.
         private static let refusalBytes = 256
 
         var takesCalls: Bool { head?.headers.first(name: PeerHeader.calls) == "1" }
@@ -156,7 +158,7 @@ final class StreamReader {
             decoder = StreamDecoder(appends: reader.kind == .append ? appends : nil)
         }
 
-        /// The handler that passes the stream's frames around the HTTP handlers.
+        /// Creates the handler through which the stream's frames bypass the HTTP handlers.
         func makeBodyDecoder() -> ChunkedBodyDecoder {
             let bodyDecoder = ChunkedBodyDecoder(self)
             self.bodyDecoder = bodyDecoder

@@ -11,8 +11,8 @@ internal import NIOPosix
 internal import Platform
 internal import RaftCore
 
-/// The state of a transport: its peers and other senders. It and everything that it owns run on one event loop, so that
-/// an iteration of the member costs one hop, whatever the number of peers.
+/// The state of a ``RaftTransport``: its peers, and the senders that are not peers yet. The core and everything that it
+/// owns run on one event loop, so that an iteration of the member costs one thread hop, whatever the number of peers.
 final class TransportCore {
     let eventLoop: any EventLoop
     let identity: PeerIdentity
@@ -20,7 +20,7 @@ final class TransportCore {
     let logger: Logger
     let clock: any Clock
     let storage: SnapshotStorage
-    /// Reads and writes databases: the loop must not wait for a disk.
+    /// The threads that read and write databases, because the event loop must not wait for a disk.
     let diskThreads: NIOThreadPool
     let requestTimeout: TimeAmount
     let snapshotSilence: TimeAmount
@@ -33,9 +33,9 @@ final class TransportCore {
     private var received: [Message] = []
     private var deliversSoon = false
     private(set) var isStopped = false
-    /// See ``RaftTransport/memberStops()``.
+    /// True once the member is about to stop. Messages that it does not accept are then dropped without a warning.
     var memberStops = false
-    /// The peers that have refused this member as a removed one.
+    /// The peers that have refused this member's requests because it was removed from the cluster.
     private var reportersOfRemoval: Set<MemberID> = []
     /// The apply checksums for Martlet members that request them.
     private(set) var checksumHeader: ChecksumHeader
@@ -44,15 +44,15 @@ final class TransportCore {
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private(set) var probes: PeerProbes?
     let idleConnections: IdleConnections
-    /// Those of this iteration of the event loop, which are not sent yet.
+    /// The lease requests that were forwarded in this iteration of the event loop and have not been sent yet.
     var leaseRequests: [ForwardedLeaseRequest] = []
     private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
     private var receivedDatabases = 0
-    /// Posted messages, and envelopes of snapshots, that are not complete yet.
+    /// The memory budget for posted messages and snapshot envelopes that are still arriving.
     var incoming = ByteBudget(limit: PeerLimits.incomingBytes)
-    /// Databases that are being sent to members that have requested them.
+    /// The number of databases that are being sent to members that have requested them.
     var databaseResponses = 0
-    /// Members that wait for this one to compare its data with theirs.
+    /// The callbacks, by report number, of the members that wait for this member to compare its data with theirs.
     var divergenceReports: [UInt64: (SelfFinding?) -> Void] = [:]
     var lastDivergenceReport: UInt64 = 0
 
@@ -79,7 +79,7 @@ final class TransportCore {
 
     private(set) lazy var endpoints = PeerEndpoints(self)
 
-    /// Stores a database that is about to be received; its file has a unique name.
+    /// Creates the writer for a database that is about to be received. Its file gets a unique name.
     func writeBehind(
         pause: @escaping (Bool) -> Void, failed: @escaping (any Error) -> Void
     ) -> DatabaseWriteBehind {
@@ -89,7 +89,7 @@ final class TransportCore {
         )
     }
 
-    /// Reads a database that is about to be sent, within the common rate limit.
+    /// Creates the reader for a database that is about to be sent. All such readers share one rate limit.
     func readAhead(of copy: BackendCopy, into bodyEncoder: any DatabaseWriter) -> DatabaseReadAhead {
         let pace = DatabaseReadAhead.Pace(pieceBytes: snapshotRateLimiter.pieceBytes) { [self] in
             snapshotRateLimiter.wait(for: $0, at: now())
@@ -120,7 +120,7 @@ final class TransportCore {
 
     // MARK: Metrics
 
-    /// The metrics of a sender.
+    /// Returns the metrics of a sender. All unknown senders share one set of metrics.
     func record(of id: MemberID?) -> PeerMetrics {
         guard let id else { return unknownSenders }
         return peer(id)?.record ?? remotes.first { $0.id == id }?.remote.record ?? unknownSenders
@@ -134,7 +134,7 @@ final class TransportCore {
         return statistics
     }
 
-    /// Counts another member's database that has been stored.
+    /// Records the duration of the final sync of a database that was received from another member.
     func count(_ database: DatabaseWriteBehind.Database) {
         databaseSyncs.observe(database.syncDuration.inSeconds)
     }
@@ -146,7 +146,7 @@ final class TransportCore {
         for change in work.changes where !change.isRemoval { apply(change) }
         for message in work.messages { route(message) }
         for peer in peers where peer.hasQueued { peer.flush() }
-        // A removed member first gets the last messages, with the commit index of its removal.
+        // Apply removals after sending, so that a removed member still gets the commit index of its removal.
         for change in work.changes where change.isRemoval { apply(change) }
         for snapshot in work.snapshots { send(snapshot) }
         for promotion in work.promotions { forward(promotion) }
@@ -189,7 +189,7 @@ final class TransportCore {
     private func route(_ message: Message) {
         if let peer = peer(message.to) { return peer.queue(message) }
         if let remote = remotes.first(where: { $0.id == message.to }) {
-            // A sender that is not a member yet has no metrics of its own.
+            // Ignore a full queue: dropped messages to a sender that is not a member yet are not counted.
             _ = remote.remote.pipeline.post(message)
             return
         }
@@ -234,14 +234,15 @@ final class TransportCore {
 
     func unreachable(_ id: MemberID) { report(.unreachable(id)) }
 
-    /// The reason to refuse a posted message; nil if it is accepted.
+    /// Returns the reason to refuse a posted message, or nil if it is accepted.
     func refusal(of message: Message) -> PeerRefusal? {
         if removedMembers.contains(message.from) { return .forbidden("cannot process message from removed member") }
         if message.to != identity.localID { return .forbidden("cannot process message to mismatch member") }
         return nil
     }
 
-    /// Receives a message. Those of one iteration of the event loop are passed to the member together.
+    /// Queues a received message for the member. The messages of one iteration of the event loop are delivered
+    /// together.
     func receive(_ message: Message) {
         guard message.to == identity.localID else {
             logger.warning(
@@ -283,7 +284,7 @@ final class TransportCore {
         var batch: [Message] = []
         swap(&batch, &received)
         let count = batch.count
-        // Few messages in one iteration of the event loop: it has no other work.
+        // A small batch suggests that the event loop has no other work, so it may write the WAL itself.
         let isIdle = count <= PeerLimits.idleBatch
         if host?.report(.messages(batch), isIdle: isIdle) != true {
             for message in batch { record(of: message.from).value.receiveFailures += 1 }
@@ -292,7 +293,7 @@ final class TransportCore {
         }
     }
 
-    /// A peer reports that this member has been removed.
+    /// Handles a peer's report that this member has been removed from the cluster.
     func removed(reportedBy peer: MemberID) {
         guard reportersOfRemoval.insert(peer).inserted else { return }
         logger.error("the member has been permanently removed from the cluster", metadata: ["reported-by": "\(peer)"])
@@ -314,9 +315,9 @@ final class TransportCore {
             known.remote.pipeline.urls.replace(with: urls)
             return
         }
-        // A connection that is still open may bring a request after the end.
+        // A connection that is still open may deliver a request after the transport has stopped.
         guard !isStopped else { return }
-        // Drops the oldest one: its next request registers it again.
+        // At the limit, forget the oldest sender. Its next request registers it again.
         if remotes.count >= PeerLimits.remotes { remotes.removeFirst().remote.pipeline.stop() }
         remotes.append((id, Remote(id, urls: urls, core: self)))
     }
@@ -349,7 +350,8 @@ final class TransportCore {
             let id = peer.id
             PeerVersions.request(from: id, urls: peer.urls.urls, through: connector, timeout: requestTimeout) {
                 [weak self] answer in
-                // A Martlet gives the version of etcd's API, so the member must first know who is speaking.
+                // A Martlet reports the version of etcd's API, so the member must learn whether the peer is a Martlet
+                // before it gets the version.
                 guard answer.server != nil, let probes = self?.probes else { return round.add(answer) }
                 probes.identify(id) { round.add(answer) }
             }

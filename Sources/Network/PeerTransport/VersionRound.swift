@@ -27,7 +27,7 @@ final class VersionRound {
 }
 
 extension PeerVersions {
-    /// Sends the request to a member, at one URL after the other. `finish` is called once, on the event loop.
+    /// Requests a member's versions, trying its URLs one after the other. `finish` is called once, on the event loop.
     static func request(
         from member: MemberID, urls: [String], through connector: PeerConnector, timeout: TimeAmount,
         finish: @escaping (PeerVersions) -> Void

@@ -1,5 +1,5 @@
-// How a client recognizes a server's answer. Only a whole message counts, because one error can quote another: the
-// answer that a change was applied names the reason why its response was lost.
+// This extension lets a client recognize the error in a server's response. Only a whole message matches, because one
+// error can quote another: the error for a write that was applied quotes the reason why its response was lost.
 extension EtcdError {
     /// The errors which prove that a request has changed nothing.
     package static let refusals: [EtcdError] = [
@@ -7,40 +7,42 @@ extension EtcdError {
         .invalidSortOption, .streamCannotSort, .streamCannotFilter, .compacted, .futureRevision, .leaseNotFound,
         .leaseExists, .leaseTTLTooLarge, .requestTooLarge, .tooManyRequests, .noLeader, .notLeader,
         .notSupportedForLearner, .malformedRequest,
-        // Members and versions.
+        // These errors concern membership and version changes.
         .memberNotFound, .memberExists, .peerURLExists, .notEnoughStartedMembers, .badMemberURLs, .memberNotLearner,
         .learnerNotReady, .tooManyLearners, .unhealthy, .badLeaderTransferee, .wrongDowngradeVersionFormat,
         .invalidDowngradeTarget, .clusterVersionUnavailable, .downgradeInProgress, .noDowngradeInProgress,
-        // Users and roles.
+        // These errors concern users and roles.
         .userEmpty, .userExists, .userNotFound, .roleEmpty, .roleExists, .roleNotFound, .roleNotGranted,
         .permissionNotGranted, .permissionNotGiven, .permissionDenied, .rootUserMissing, .rootRoleMissing,
         .invalidAuthManagement, .oldAuthRevision, .invalidAuthToken, .authNotEnabled, .authFailed, .noPasswordUser,
         .zeroByteInPassword, .anyPasswordTooLong, .permissionNotNarrowed,
-        // The member, or the transport, does not take the request.
+        // These errors mean that the member or the transport did not accept the request.
         .retryElsewhere, .fileBehindOnFullDisk, .notCapable, .proposalDropped, .refusedStream, .anyRequestTooLarge,
         .anyUnknownService, .anyUnknownMethod, .anyUnknownAlarm,
     ]
 
-    /// The errors after which a change may have been applied. So it may after any answer that is in neither list.
+    /// The errors after which a write may or may not have been applied. An error that is neither in this list nor in
+    /// `refusals` leaves the outcome unknown too.
     package static let uncertainties: [EtcdError] = [
         .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost, .timeoutDueToAppliedIndex,
         .leaderTransferTimeout, .deadlineExceeded, .canceled, .contextCanceled, .leaderChanged, .stopped, .corrupt,
         .quarantined, .notCaughtUp, .diskStalled, .logStalled, .notPrimaryLessor, .unknownMethod, .anyResponseTooLarge,
         .anyProxiedResponseTooLarge, .accessChanged, .damagedPage,
-        // etcd applies the change that crosses its quota, and then answers with this.
+        // etcd applies the write that exceeds its quota, and then responds with `noSpace`.
         .noSpace,
     ]
 
-    /// The other codes and texts with which releases of etcd, or a proxy, send an error.
+    /// The alternative codes and texts with which some etcd releases or a proxy send an error, each with the error
+    /// meant.
     package static let variants: [(sent: EtcdError, meant: EtcdError)] = [
         (EtcdError(.resourceExhausted, tooManyRequests.message), .tooManyRequests),
         (EtcdError(.failedPrecondition, notEnoughStartedMembers.message), .notEnoughStartedMembers),
         (.damagedPageHere, .damagedPage),
-        // Up to etcd 3.5 these have the code `UNAVAILABLE`.
+        // Up to etcd 3.5, the next three errors have the code `UNAVAILABLE`.
         (EtcdError(.unavailable, notSupportedForLearner.message), .notSupportedForLearner),
         (EtcdError(.unavailable, notCapable.message), .notCapable),
         (EtcdError(.unavailable, clusterVersionUnavailable.message), .clusterVersionUnavailable),
-        // Some calls of etcd pass on the internal text.
+        // Some of etcd's calls pass on the internal text of an error instead of the public one.
         (EtcdError(.unknown, "auth: revision in header is old"), .oldAuthRevision),
         (EtcdError(.unknown, "auth: invalid auth token"), .invalidAuthToken),
         (EtcdError(.unknown, "auth: user name is empty"), .userEmpty),
@@ -51,10 +53,10 @@ extension EtcdError {
         (EtcdError(.deadlineExceeded, "etcdserver: context deadline exceeded"), .deadlineExceeded),
     ]
 
-    /// The error of the two lists that an answer stands for; nil if it is none of them.
+    /// Returns the error in `refusals` or `uncertainties` that a response's code and message stand for, or nil.
     ///
-    /// Besides its own code an error may have `UNKNOWN`, which the calls of locks and elections and etcd's proxy give
-    /// to every error. O(errors).
+    /// An error also matches with the code `UNKNOWN`, which the lock and election calls and etcd's proxy give to every
+    /// error. O(errors).
     package static func recognized(code: GRPCCode, message: String) -> EtcdError? {
         let words: [Substring] = message.split(separator: " ", omittingEmptySubsequences: false)
         return forms.first { form in
@@ -62,7 +64,8 @@ extension EtcdError {
         }?.meant
     }
 
-    /// The same for the reason in a response that cancels a watch, which is a message or a ``textInGo``.
+    /// Returns the error that the cancel reason of a watch response stands for, or nil. The reason is either a plain
+    /// message or in the form of ``textInGo``.
     package static func recognized(cancelReason reason: String) -> EtcdError? {
         for code in GRPCCode.all {
             let prefix: String = EtcdError(code, "").textInGo
@@ -82,7 +85,7 @@ extension EtcdError {
     package var isStaleLogin: Bool { self == .invalidAuthToken || self == .oldAuthRevision || self == .userEmpty }
 }
 
-/// Answers that only etcd, or a gRPC library, gives.
+/// The errors that only etcd or a gRPC library sends.
 extension EtcdError {
     package static let notCapable: EtcdError = EtcdError(.failedPrecondition, "etcdserver: not capable")
     package static let proposalDropped: EtcdError = EtcdError(.unknown, "raft proposal dropped")
@@ -96,7 +99,7 @@ extension EtcdError {
         .unavailable, "Stream unexpectedly closed: received RST_STREAM frame (0x7: refused stream).")
 }
 
-/// Answers whose text names a size or a name. A `*` stands for one word.
+/// Patterns for the errors whose text contains a size or a name. A `*` matches one word.
 extension EtcdError {
     package static let anyRequestTooLarge: EtcdError = EtcdError(
         .resourceExhausted, "grpc: received message larger than max * vs. *")

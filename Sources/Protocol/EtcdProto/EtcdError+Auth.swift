@@ -1,4 +1,4 @@
-/// The errors of changes of users and roles, and of requests without permission.
+/// The errors for changes to users and roles, and for requests without permission.
 extension EtcdError {
     public static let userEmpty = EtcdError(.invalidArgument, "etcdserver: user name is empty")
     public static let userExists = EtcdError(.failedPrecondition, "etcdserver: user name already exists")
@@ -18,7 +18,8 @@ extension EtcdError {
     public static let invalidAuthManagement = EtcdError(.invalidArgument, "etcdserver: invalid auth management")
     public static let oldAuthRevision = EtcdError(
         .invalidArgument, "etcdserver: revision of auth store is old")
-    /// Ends a stream. With this code Go's client logs in again, and resumes its watches.
+    /// The error that ends a stream after its user's access has changed. With this code, Go's client logs in again and
+    /// resumes its watches.
     package static let accessChanged: EtcdError = EtcdError(
         .unavailable, "etcdserver: the user's access has changed; log in again")
     package static let permissionNotNarrowed: EtcdError = EtcdError(
@@ -29,7 +30,8 @@ extension EtcdError {
         .failedPrecondition, "etcdserver: authentication is not enabled")
     public static let authFailed = EtcdError(
         .invalidArgument, "etcdserver: authentication failed, invalid user ID or password")
-    /// For users who may only authenticate with a certificate, and for a hash that is not Base64.
+    /// The error for a password login by a user who may only use a certificate, and for a password hash that is not
+    /// Base64.
     public static let noPasswordUser = EtcdError(
         .unknown, "auth: authentication failed, password was given for no password user")
 }

@@ -44,7 +44,7 @@ public enum GRPCCode: UInt8, Sendable, Hashable {
     }
 }
 
-/// An error of etcd's API: clients tell them apart by the text, so it is part of the protocol.
+/// An error of etcd's API. Clients tell errors apart by their text, so the text is part of the protocol.
 public struct EtcdError: Error, Hashable, Sendable, CustomStringConvertible {
     public var code: GRPCCode
     public var message: String
@@ -92,7 +92,7 @@ extension EtcdError {
     /// The response of a member that is not the leader to a request for the time to live of a lease.
     public static let notPrimaryLessor = EtcdError(.unknown, "not a primary lessor")
     public static let requestTooLarge = EtcdError(.invalidArgument, "etcdserver: request is too large")
-    /// Declared RESOURCE_EXHAUSTED in etcd's list, but its servers send UNKNOWN.
+    /// etcd's list of errors declares this one as RESOURCE_EXHAUSTED, but etcd's servers send UNKNOWN.
     public static let tooManyRequests = EtcdError(.unknown, "etcdserver: too many requests")
     public static let noLeader = EtcdError(.unavailable, "etcdserver: no leader")
     public static let notLeader = EtcdError(.failedPrecondition, "etcdserver: not leader")
@@ -109,7 +109,7 @@ extension EtcdError {
     public static let memberNotFound = EtcdError(.notFound, "etcdserver: member not found")
     public static let memberExists = EtcdError(.failedPrecondition, "etcdserver: member ID already exist")
     public static let peerURLExists = EtcdError(.failedPrecondition, "etcdserver: Peer URLs already exists")
-    /// Declared FAILED_PRECONDITION in etcd's list, but its servers send UNKNOWN.
+    /// etcd's list of errors declares this one as FAILED_PRECONDITION, but etcd's servers send UNKNOWN.
     public static let notEnoughStartedMembers = EtcdError(
         .unknown, "etcdserver: re-configuration failed due to not enough started members")
     public static let badMemberURLs = EtcdError(.invalidArgument, "etcdserver: given member URLs are invalid")
@@ -121,7 +121,7 @@ extension EtcdError {
         .failedPrecondition, "etcdserver: too many learner members in cluster")
     public static let unhealthy = EtcdError(.unavailable, "etcdserver: unhealthy cluster")
     public static let badLeaderTransferee = EtcdError(.failedPrecondition, "etcdserver: bad leader transferee")
-    /// Not in etcd's list of errors with a code, so its servers send UNKNOWN.
+    /// This error is missing from etcd's list of errors with a code, so etcd's servers send it as UNKNOWN.
     public static let leaderTransferTimeout = EtcdError(
         .unknown, "etcdserver: request timed out, leader transfer took too long")
     public static let wrongDowngradeVersionFormat = EtcdError(
@@ -134,34 +134,36 @@ extension EtcdError {
         .failedPrecondition, "etcdserver: cluster has a downgrade job in progress")
     public static let unknownMethod = EtcdError(.unknown, "etcdserver: unknown method")
     public static let canceled = EtcdError(.cancelled, "etcdserver: request canceled")
-    /// The text of the Go library for an expired deadline of a call.
+    /// The error for a call whose deadline has expired, with the text that Go uses.
     public static let deadlineExceeded = EtcdError(.deadlineExceeded, "context deadline exceeded")
-    /// What etcd's gRPC library answers to bytes that are no message of the expected type.
+    /// The error that etcd's gRPC library sends for bytes that are not a message of the expected type.
     public static let malformedRequest = EtcdError(
         .internal, "grpc: error unmarshalling request: proto: cannot parse invalid wire-format data")
 }
 
 /// The errors that only Martlet's members and proxies send.
 extension EtcdError {
-    /// For a call that has had no effect. etcd's Go client repeats a change or a transaction at another member only
-    /// after this code with exactly this text.
+    /// The error for a call that had no effect and should go to another member. etcd's Go client retries a write or a
+    /// transaction at another member only after this code with exactly this text.
     package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
-    /// Clients retry at another member on this code.
+    /// The error of a quarantined member. Its code makes clients retry at another member.
     public static let quarantined: EtcdError = EtcdError(
         .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
-    /// The request needs a row that this member cannot read. A change may have been applied.
+    /// The error for a request that needs a record which this member cannot read. A write may have been applied.
     package static let damagedPage: EtcdError = EtcdError(
         .dataLoss, "martlet: the request needs a damaged page of this member's database")
-    /// The same while another member may have the row. Clients retry there on this code.
+    /// The variant of `damagedPage` for when another member may still have the record. Its code makes clients retry
+    /// there.
     package static let damagedPageHere: EtcdError = EtcdError(.unavailable, damagedPage.message)
-    /// Only a member's status lists this.
+    /// The error of a member that is still catching up. It appears only in the `errors` of a `Status` response.
     package static let notCaughtUp: EtcdError = EtcdError(
         .unavailable, "martlet: this member has not caught up since its start")
     package static let diskStalled: EtcdError = EtcdError(
         .unavailable, "martlet: the disk of this member is stalled or full; use another member")
     package static let logStalled: EtcdError = EtcdError(
         .unavailable, "martlet: the WAL of this member is stalled or full, so it counts for no quorum")
-    /// Not `UNAVAILABLE`, after which `etcdctl snapshot save` asks the same member again, without an end.
+    /// The error for a snapshot or hash that a full disk keeps from being current. The code is not `UNAVAILABLE`,
+    /// because `etcdctl snapshot save` would then retry at the same member forever.
     package static let fileBehindOnFullDisk: EtcdError = EtcdError(
         .resourceExhausted,
         "martlet: the disk of this member is full, and its database file lacks the newest changes; free space, "
@@ -169,7 +171,7 @@ extension EtcdError {
     package static let zeroByteInPassword: EtcdError = EtcdError(
         .invalidArgument, "martlet: a password must not hold a zero byte")
 
-    /// For a change that has been applied, when the rest of its response cannot be sent.
+    /// Returns the error for a write that was applied, but whose response cannot be sent completely.
     package static func lostResponse(because cause: EtcdError) -> EtcdError {
         EtcdError(.resourceExhausted, "martlet: the change was applied, but its response is lost: \(cause.message)")
     }

@@ -1,7 +1,8 @@
 public import Base
 
-/// The protobuf wire format, for the few messages whose bytes are hashed, chained or on the hot path, and for
-/// `WireMessage`; all others use the generated code. Format: https://protobuf.dev/programming-guides/encoding
+/// This file implements the protobuf wire format for `WireMessage`, and for the few messages whose bytes are hashed,
+/// chained or on the hot path. All other messages use the generated code. Format:
+/// https://protobuf.dev/programming-guides/encoding
 
 /// An error in the encoding of a protobuf message.
 public enum WireError: Error, Equatable, Sendable {
@@ -9,13 +10,13 @@ public enum WireError: Error, Equatable, Sendable {
     case truncated(offset: Int)
     /// A varint of more than ten bytes.
     case malformedVarint(offset: Int)
-    /// Field number 0, the end of a group without a start, or an invalid wire type.
+    /// A tag has field number 0, an invalid wire type, or ends a group that was not started.
     case invalidTag(offset: Int, tag: UInt64)
     /// A known field with an unexpected wire type.
     case unexpectedWireType(field: Int)
-    /// An enum or length outside of what the field can hold.
+    /// An enum value or a length is outside the range that the field allows.
     case outOfRange(field: Int)
-    /// A field that is repeated after another one, for a reader that requires it in one place.
+    /// A field occurs again after another field, and the reader requires all its occurrences to be adjacent.
     case scattered(field: Int)
 }
 
@@ -23,7 +24,7 @@ public enum WireError: Error, Equatable, Sendable {
 public enum WireValue: Sendable, Equatable {
     case varint(UInt64)
     case fixed64(UInt64)
-    /// Offsets into the bytes that were read.
+    /// A length-delimited value, given by its offsets in the bytes that were read.
     case bytes(Range<Int>)
     case fixed32(UInt32)
     /// A group, including its end tag. No message of etcd has one, so it is always an unknown field.
@@ -32,9 +33,9 @@ public enum WireValue: Sendable, Equatable {
 
 /// The relation between the bytes of a message and the encoding that etcd's encoder produces.
 public enum WireForm: UInt8, Sendable, Comparable {
-    /// The bytes are identical.
+    /// The message's bytes are exactly what etcd's encoder produces.
     case canonical
-    /// The bytes differ, but every version of etcd decodes them to the same message.
+    /// The bytes differ from etcd's encoding, but every version of etcd decodes them to the same message.
     case equivalent
     /// Some versions of etcd refuse the bytes or decode them to another message.
     case disputed
@@ -44,9 +45,9 @@ public enum WireForm: UInt8, Sendable, Comparable {
 
 /// Iterates over the fields of a message. The bytes are passed to each call, so nothing is copied or retained.
 ///
-/// It accepts everything that one of Go's two protobuf libraries accepts, with the same interpretation: gogo/protobuf
-/// (etcd 3.4 to 3.6) drops the upper bits of field numbers and varints; google.golang.org/protobuf (3.7) refuses them.
-/// `form` identifies such messages.
+/// The cursor accepts everything that either of Go's two protobuf libraries accepts, with the same interpretation.
+/// gogo/protobuf (etcd 3.4 to 3.6) drops the excess upper bits of field numbers and varints, while
+/// google.golang.org/protobuf (3.7) refuses them. For such a message, `form` becomes `disputed`.
 ///
 /// ```swift
 /// var cursor = WireCursor(bytes.indices)
@@ -92,7 +93,7 @@ public struct WireCursor: Sendable {
         }
     }
 
-    /// A bare varint, as the elements of a packed field are.
+    /// Reads a varint without a tag, such as an element of a packed field.
     public mutating func varint(in bytes: Span<UInt8>) throws(WireError) -> UInt64 {
         if offset < end, bytes[offset] < 0x80 {
             defer { offset += 1 }
@@ -162,10 +163,10 @@ public struct WireCursor: Sendable {
     }
 }
 
-/// The value as that of a known field. Another wire type is an error: if the field were skipped as unknown, its value
-/// would read as zero.
+/// These accessors read the value of a known field. They throw on an unexpected wire type, because a field that was
+/// skipped as unknown would silently read as zero.
 extension WireValue {
-    /// The value as a field of type `bytes`, `string` or message.
+    /// Returns the position of the contents of a `bytes`, `string` or message field.
     package func bytes(_ field: Int) throws(WireError) -> Range<Int> {
         guard case .bytes(let range) = self else { throw .unexpectedWireType(field: field) }
         return range
@@ -185,11 +186,12 @@ extension WireValue {
     }
 }
 
-/// Appends fields to `[UInt8]`. `…Field` functions always write; the caller must omit default values, as proto3 does.
+/// Encodes protobuf fields by appending them to a byte array. The `…Field` functions always write their field, so the
+/// caller must omit default values, as proto3 does.
 public enum Wire {
     /// The size of `value` as a varint, 1…10 bytes.
     @inlinable public static func varintSize(_ value: UInt64) -> Int {
-        // ceil(bits / 7), at least 1, without a loop.
+        // The size is ceil(bits / 7), and at least 1.
         (UInt64.bitWidth - (value | 1).leadingZeroBitCount + 6) / 7
     }
 
@@ -205,7 +207,7 @@ public enum Wire {
 
     @inlinable public static func appendVarint(_ value: UInt64, to out: inout [UInt8]) {
         if value < 0x80 { return out.append(UInt8(truncatingIfNeeded: value)) }
-        // Up to eight bytes at a time: each append checks the array's ownership and capacity.
+        // Collect up to eight bytes in a word, because each append checks the array's ownership and capacity.
         var rest = value
         var word: UInt64 = 0
         var count = 0
@@ -226,7 +228,8 @@ public enum Wire {
         appendVarint(UInt64(count), behind: UInt64(field) << 3 | 2, to: &out)
     }
 
-    /// Single bytes are appended faster than a run of them, up to three; a longer field takes one run, with its tag.
+    /// Appends a tag followed by a varint. Up to three bytes are appended one by one, which is faster. A longer field
+    /// is appended as one word, together with its tag.
     @inlinable static func appendVarint(_ value: UInt64, behind tag: UInt64, to out: inout [UInt8]) {
         guard tag < 0x80, value < 1 << 49 else {
             appendVarint(tag, to: &out)

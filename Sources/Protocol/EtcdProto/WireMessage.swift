@@ -1,6 +1,6 @@
-/// A message whose fields are looked up by number: for small messages off the hot path that must be decoded as etcd 3.4
-/// to 3.6 does. The generated code does not: it treats a known field of an unexpected wire type as unknown, so that its
-/// value reads as zero, and refuses strings that are not valid UTF-8.
+/// Looks up the fields of an encoded protobuf message by number. Use it for small messages off the hot path that must
+/// be decoded as etcd 3.4 to 3.6 does. The generated code differs: it treats a known field of an unexpected wire type
+/// as unknown, so that its value reads as zero, and it refuses strings that are not valid UTF-8.
 ///
 /// Each lookup reads the whole message: O(n).
 ///
@@ -43,18 +43,18 @@ package struct WireMessage {
         try unsigned(field) != 0
     }
 
-    /// A field of type `bytes`, or of type `string` whose text need not be valid UTF-8.
+    /// Returns the bytes of a `bytes` or `string` field, without checking that they are valid UTF-8.
     package func byteString(_ field: Int) throws(WireError) -> [UInt8] {
         try contents(field).last.map { Array(bytes[$0]) } ?? []
     }
 
-    /// A field of type `string`. Invalid UTF-8 is replaced by U+FFFD.
+    /// Returns the text of a `string` field. Invalid UTF-8 is replaced by U+FFFD.
     package func text(_ field: Int) throws(WireError) -> String {
         String(decoding: try byteString(field), as: UTF8.self)
     }
 
-    /// A nested message; nil if it is absent. Repeated occurrences are merged, as protobuf requires, which is the same
-    /// as joining their bytes.
+    /// Returns a nested message, or nil if it is absent. Repeated occurrences are merged, as protobuf requires, by
+    /// joining their bytes.
     package func message(_ field: Int) throws(WireError) -> WireMessage? {
         let parts = try contents(field)
         if parts.isEmpty { return nil }
@@ -63,7 +63,8 @@ package struct WireMessage {
 
     // MARK: All occurrences of a field
 
-    /// The contents of a field of type `bytes`, `string` or message, as positions in the array of the initializer.
+    /// Returns the position of each occurrence of a `bytes`, `string` or message field, in the array that was passed to
+    /// the initializer.
     package func contents(_ field: Int) throws(WireError) -> [Range<Int>] {
         var all: [Range<Int>] = []
         try forEach(field) { (value) throws(WireError) in all.append(try value.bytes(field)) }

@@ -4,12 +4,12 @@ package import SwiftProtobuf
 ///
 /// It consists of a few flat arrays, so that a lookup copies no objects and changes no reference counts.
 package final class MessageCatalog: Sendable {
-    /// A message type: its index in the catalog.
+    /// Identifies a message type by its index in the catalog.
     package struct MessageType: Hashable, Sendable {
         fileprivate let index: Int
     }
 
-    /// An enum type, likewise.
+    /// Identifies an enum type by its index in the catalog.
     package struct EnumType: Hashable, Sendable {
         fileprivate let index: Int
     }
@@ -32,11 +32,11 @@ package final class MessageCatalog: Sendable {
         package let number: Int
         package let kind: Kind
         package let isRepeated: Bool
-        /// It belongs to a oneof, so it is written even when it has its default value.
+        /// Whether the field belongs to a oneof, and so is written even when it has its default value.
         package let isMember: Bool
-        /// One bit of 64 that identifies the field within its message; the members of a oneof share theirs.
+        /// A mask with one bit set, which identifies the field within its message. The fields of a oneof share one bit.
         package let presence: UInt64
-        /// `"name":`, in ``MessageCatalog/text``.
+        /// The position of the field's JSON label, `"name":`, in ``MessageCatalog/text``.
         let label: Range<Int>
 
         package var isPacked: Bool { isRepeated && kind.isVarint }
@@ -44,13 +44,13 @@ package final class MessageCatalog: Sendable {
 
     /// A name of a field or of an enum's value.
     private struct Name {
-        /// In ``MessageCatalog/text``.
+        /// The position of the name in ``MessageCatalog/text``.
         var text: Range<Int>
-        /// The field's index, or the value's number.
+        /// The index of the named field, or the number of the named enum value.
         var target: Int
     }
 
-    /// An RPC.
+    /// The request and response types of an RPC, and whether each side streams.
     package struct Method: Sendable {
         package let request: MessageType
         package let response: MessageType
@@ -58,10 +58,10 @@ package final class MessageCatalog: Sendable {
         package let isServerStream: Bool
     }
 
-    /// The most fields of a message type: each needs a bit in ``Field/presence``.
+    /// The maximum number of fields in a message type, because each field needs a bit in ``Field/presence``.
     private static let fieldLimit = UInt64.bitWidth
 
-    /// By path, such as `/etcdserverpb.KV/Range`.
+    /// The RPCs by gRPC path, such as `/etcdserverpb.KV/Range`.
     package let methods: [String: Method]
     /// The fields of all messages, grouped by message and ordered by number.
     private let fields: [Field]
@@ -72,8 +72,9 @@ package final class MessageCatalog: Sendable {
     private let enums: [(name: String, values: Range<Int>)]
 
     /// - Parameters:
-    ///   - files: all that the services need.
-    ///   - services: full names; the catalog holds their messages, and those inside them.
+    ///   - files: the definition files of the services, with all their imports.
+    ///   - services: the full names of the services. The catalog holds their messages, and all types that those
+    ///     contain.
     package init(_ files: [Google_Protobuf_FileDescriptorProto], services: Set<String>) {
         var builder = Builder(files)
         methods = builder.addMethods(of: services, in: files)
@@ -90,11 +91,11 @@ package final class MessageCatalog: Sendable {
 // MARK: Looking up
 
 extension MessageCatalog {
-    /// The full name, without a leading dot.
+    /// Returns the full name of a message type, without a leading dot.
     package func name(of type: MessageType) -> String { messages[type.index].name }
     package func name(of type: EnumType) -> String { enums[type.index].name }
 
-    /// By number.
+    /// Returns the fields of a message type, ordered by field number.
     package func fields(of type: MessageType) -> ArraySlice<Field> { fields[messages[type.index].fields] }
 
     /// The name of a field as it is defined, and as it is printed.
@@ -102,17 +103,17 @@ extension MessageCatalog {
         String(decoding: text[field.label].dropFirst().dropLast(2), as: UTF8.self)
     }
 
-    /// The values' names, in the order of their definition.
+    /// Returns the names of an enum's values, in the order of their definition.
     package func values(of type: EnumType) -> [String] {
         valueNames[enums[type.index].values].map { String(decoding: text[$0.text], as: UTF8.self) }
     }
 
-    /// The field with a name, in either spelling. O(fields).
+    /// Looks up a field by its name in the definition, or by its camel-case JSON name. O(fields).
     func field(_ name: Span<UInt8>, of type: MessageType) -> Field? {
         find(name, in: fieldNames, messages[type.index].names).map { fields[$0] }
     }
 
-    /// The same by number, with the field's index within its message.
+    /// Looks up a field by its number, and returns it with its index within its message.
     /// - Parameter position: the index at which the search starts.
     func field(_ number: Int, of type: MessageType, near position: Int) -> (field: Field, position: Int)? {
         let all = messages[type.index].fields
@@ -125,7 +126,7 @@ extension MessageCatalog {
         return nil
     }
 
-    /// The number of an enum's value. O(values).
+    /// Looks up the number of an enum's value by the value's name. O(values).
     func value(_ name: Span<UInt8>, of type: EnumType) -> Int? { find(name, in: valueNames, enums[type.index].values) }
 
     private func find(_ name: Span<UInt8>, in names: [Name], _ range: Range<Int>) -> Int? {
@@ -137,10 +138,10 @@ extension MessageCatalog {
         return nil
     }
 
-    /// Appends `"name":`.
+    /// Appends the field's JSON label, `"name":`.
     func appendLabel(of field: Field, to out: inout [UInt8]) { out.append(contentsOf: text[field.label]) }
 
-    /// Appends the name of an enum's value, or the number of one that has none.
+    /// Appends the quoted name of an enum's value, or its number if the enum defines no name for it.
     func appendValue(_ number: Int, of type: EnumType, to out: inout [UInt8]) {
         for name in valueNames[enums[type.index].values] where name.target == number {
             out.append(UInt8(ascii: "\""))
@@ -200,7 +201,7 @@ extension MessageCatalog {
             return methods
         }
 
-        /// The index of a message, which is registered now if it is new.
+        /// Returns the type for a message's full name, and registers the message if it is new.
         private mutating func type(_ name: String) -> MessageType {
             if let type = types[name] { return type }
             let type = MessageType(index: messages.count)

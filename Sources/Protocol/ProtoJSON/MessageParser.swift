@@ -16,9 +16,9 @@ package struct MessageParser {
     private var cursor = JSONCursor()
     private var out: [UInt8] = []
 
-    /// Reads the first value of a document; a document without any stands for a message without fields. O(bytes), and
-    /// for objects inside each other O(bytes × depth).
-    /// - Parameter json: the bytes after the value are only checked to be UTF-8.
+    /// Converts the first value of a JSON document to protobuf. An empty document stands for a message without fields.
+    /// O(bytes), or O(bytes × depth) for nested objects.
+    /// - Parameter json: the document. The bytes after its first value are only checked to be UTF-8.
     package static func parse(
         _ json: Span<UInt8>, as type: MessageCatalog.MessageType, in catalog: MessageCatalog
     ) throws(JSONError) -> [UInt8] {
@@ -97,7 +97,7 @@ package struct MessageParser {
         }
     }
 
-    /// Begins a field whose length is not known yet, and leaves one byte for it.
+    /// Begins a field whose length is not known yet, and leaves one byte for the length.
     /// - Returns: where the content begins, for ``endField(_:)``.
     private mutating func beginField(_ number: Int) -> Int {
         Wire.appendBytesHeader(number, count: 0, to: &out)
@@ -122,7 +122,7 @@ package struct MessageParser {
         guard text.hasEscapes else { return try appendText(field, json.extracting(text.range)) }
         var (plain, isWhole) = JSONCursor.unescape(text, in: json)
         guard isWhole else { throw cursor.error("half of a surrogate pair") }
-        // Some programs break Base64 into lines.
+        // Drop line breaks, because some programs wrap Base64 into lines.
         if field.kind == .bytes { plain.removeAll { $0 == UInt8(ascii: "\n") || $0 == UInt8(ascii: "\r") } }
         try appendText(field, plain.span)
     }
@@ -141,7 +141,7 @@ package struct MessageParser {
 
     // MARK: Numbers
 
-    /// - Returns: nil for a name that its enum does not have.
+    /// Reads a boolean, integer or enum value as a varint. Returns nil for a name that the enum does not define.
     private mutating func readVarint(
         _ kind: MessageCatalog.Kind, _ json: Span<UInt8>
     ) throws(JSONError) -> UInt64? {
@@ -162,7 +162,7 @@ package struct MessageParser {
         }
     }
 
-    /// Reads a number, or a string with nothing else in it.
+    /// Reads an integer that is given as a JSON number, or as a string that contains only a number.
     /// - Parameters:
     ///   - negative: the largest magnitude of a negative number.
     ///   - positive: the largest positive number.
@@ -184,7 +184,8 @@ package struct MessageParser {
         return isNegative ? 0 &- magnitude : magnitude
     }
 
-    /// - Parameter number: without a sign; with a fraction or an exponent it must be whole all the same.
+    /// Parses a JSON number without a sign. It may have a fraction or an exponent. Returns nil if the value is not a
+    /// whole number or does not fit 64 bits.
     private static func magnitude(_ number: Span<UInt8>) -> UInt64? {
         var value: UInt64 = 0
         for index in number.indices {
@@ -201,7 +202,8 @@ package struct MessageParser {
         return value
     }
 
-    /// The exact value of a number with a fraction or an exponent, if it is whole.
+    /// Returns the exact value of a number with a fraction or an exponent, or nil if it is not a whole number that fits
+    /// 64 bits.
     private static func scaled(_ text: String) -> UInt64? {
         let parts = text.lowercased().split(separator: "e")
         let mantissa = parts[0].split(separator: ".")

@@ -5,8 +5,8 @@ package import MartletEtcdProto
 /// large message is not in memory twice.
 ///
 /// The output is like etcd's: names as they are defined, 64-bit integers as strings, bytes in standard Base64, enums by
-/// name, and no fields that have their default value. The elements of a list have to stand together, as all encoders of
-/// etcd's messages write them.
+/// name, and no fields that have their default value. The elements of a repeated field must be adjacent in the input,
+/// which is how all encoders of etcd's messages write them.
 ///
 /// ```swift
 /// var printer = MessagePrinter(catalog)
@@ -14,7 +14,7 @@ package import MartletEtcdProto
 /// while try !printer.write(message.span, to: &json, limit: 65536) { /* take `json` away */ }
 /// ```
 package struct MessagePrinter: Sendable {
-    /// A message that is being written.
+    /// The printer's state for one message, or nested message, that is being written.
     private struct Frame {
         var type: MessageCatalog.MessageType
         var cursor: WireCursor
@@ -22,7 +22,7 @@ package struct MessagePrinter: Sendable {
         var position: Int?
         /// One bit for the index of each field that has been written.
         var written: UInt64 = 0
-        /// That field is a list that has not been closed.
+        /// Whether the field written last is a JSON array that has not been closed yet.
         var isInList = false
     }
 
@@ -32,9 +32,10 @@ package struct MessagePrinter: Sendable {
 
     package init(_ catalog: MessageCatalog) { self.catalog = catalog }
 
-    /// Starts another message.
-    /// - Parameter range: its position in the bytes that ``write(_:to:limit:)`` gets. It may reach beyond them if they
-    ///   end between two fields, of any depth: see ``leavePiece(of:)``.
+    /// Starts printing a new message.
+    /// - Parameter range: the message's position in the bytes passed to ``write(_:to:limit:)``. For a message in
+    ///   pieces, the range may extend beyond those bytes, provided that each piece ends between two fields, at any
+    ///   depth. See ``leavePiece(of:)``.
     package mutating func begin(_ type: MessageCatalog.MessageType, _ range: Range<Int>, to out: inout [UInt8]) {
         frames.removeAll(keepingCapacity: true)
         beginMessage(type, range, to: &out)
@@ -59,9 +60,9 @@ package struct MessagePrinter: Sendable {
         return true
     }
 
-    /// Goes on to the next piece of a message, if all of the present one has been written.
-    /// - Parameter count: the bytes of the present piece.
-    /// - Returns: whether it has.
+    /// Moves on to the next piece of a message, if all of the current piece has been written.
+    /// - Parameter count: the size in bytes of the current piece.
+    /// - Returns: whether the printer has moved on.
     package mutating func leavePiece(of count: Int) -> Bool {
         guard needsPiece(behind: count) else { return false }
         for frame in frames.indices {
@@ -151,7 +152,7 @@ package struct MessagePrinter: Sendable {
         case .uint32: Self.appendDecimal(UInt64(UInt32(truncatingIfNeeded: value)), to: &out)
         case .int32: Self.appendDecimal(Int64(Int32(truncatingIfNeeded: value)), to: &out)
         case .int64, .uint64:
-            // JavaScript and others lose the last digits of larger numbers.
+            // 64-bit integers are quoted, because JavaScript and other parsers lose the last digits of large numbers.
             out.append(UInt8(ascii: "\""))
             if kind == .int64 {
                 Self.appendDecimal(Int64(bitPattern: value), to: &out)
@@ -169,7 +170,7 @@ package struct MessagePrinter: Sendable {
     }
 
     private static func appendDecimal(_ value: UInt64, to out: inout [UInt8]) {
-        // 2^64 has 20 digits.
+        // The largest `UInt64` has 20 decimal digits.
         var digits = InlineArray<20, UInt8>(repeating: 0)
         var first = digits.count
         var rest = value

@@ -2,9 +2,10 @@ public import Base
 public import MartletEtcdProto
 public import RaftCore
 
-// raftpb.Entry { Type = 1; Term = 2; Index = 3; Data = 4 } and raftpb.HardState { term = 1; vote = 2; commit = 3 }.
-// Encoded as etcd up to 3.6 does, because these bytes are checksummed and compared: numbers always, even if zero, and
-// data only if not empty. The decoder also accepts the encoding of 3.7, which omits unset fields.
+// This file encodes raftpb.Entry { Type = 1; Term = 2; Index = 3; Data = 4 } and raftpb.HardState { term = 1; vote = 2;
+// commit = 3 }. The encoding is that of etcd up to 3.6, because these bytes are checksummed and compared: numbers are
+// written even if they are zero, and data only if it is not empty. The decoder also accepts the encoding of 3.7, which
+// omits unset fields.
 
 extension Entry {
     /// The number of bytes that `encode(to:)` appends. O(1).
@@ -16,7 +17,7 @@ extension Entry {
         4 + Wire.varintSize(term.rawValue) + Wire.varintSize(index.rawValue)
     }
 
-    /// Appends the encoding up to the content of `data`, which a streaming writer adds without a copy.
+    /// Appends the entry's encoding without the contents of `data`, which a streaming writer then adds without a copy.
     @inlinable public func encodeHeader(to out: inout [UInt8]) {
         Wire.appendVarintField(1, UInt64(type.rawValue), to: &out)
         Wire.appendVarintField(2, term.rawValue, to: &out)
@@ -24,7 +25,7 @@ extension Entry {
         if !data.isEmpty { Wire.appendBytesHeader(4, count: data.count, to: &out) }
     }
 
-    /// Appends the complete encoding.
+    /// Appends the entry's complete protobuf encoding.
     @inlinable public func encode(to out: inout [UInt8]) {
         let start = out.count
         encodeHeader(to: &out)
@@ -61,7 +62,7 @@ extension Entry {
 }
 
 extension HardState {
-    /// Appends the encoding.
+    /// Appends the hard state's protobuf encoding.
     public func encode(to out: inout [UInt8]) {
         Wire.appendVarintField(1, term.rawValue, to: &out)
         Wire.appendVarintField(2, vote.rawValue, to: &out)

@@ -2,10 +2,10 @@ internal import Base
 public import MartletEtcdProto
 public import RaftCore
 
-// raftpb.Message { type = 1; to = 2; from = 3; term = 4; logTerm = 5; index = 6; entries = 7; commit = 8; snapshot = 9;
-// reject = 10; rejectHint = 11; context = 12; vote = 13; responses = 14 }. Encoded as etcd up to 3.6 does: numbers and
-// the snapshot always, the context only if not empty. `vote` and `responses` are not encoded, because only local
-// messages use them.
+// This file encodes raftpb.Message { type = 1; to = 2; from = 3; term = 4; logTerm = 5; index = 6; entries = 7; commit
+// = 8; snapshot = 9; reject = 10; rejectHint = 11; context = 12; vote = 13; responses = 14 }. As in etcd up to 3.6,
+// numbers and the snapshot are always written, and the context only if it is not empty. `vote` and `responses` are not
+// encoded, because only local messages use them.
 
 extension Message {
     /// Appends the encoding of a message to a peer. Traps if the message is local.
@@ -30,8 +30,8 @@ extension Message {
         if !context.isEmpty { Wire.appendBytesField(12, context, to: &out) }
     }
 
-    /// The snapshot in every message of etcd up to 3.6. It is recognised by its bytes, because decoding it would take
-    /// longer than the rest of most messages.
+    /// The encoded empty snapshot that etcd up to 3.6 puts into every message. It is recognised by its bytes, because
+    /// decoding it would take longer than decoding the rest of most messages.
     private static let emptySnapshot: [UInt8] = [0x12, 8, 0x0A, 2, 0x28, 0, 0x10, 0, 0x18, 0]
 
     /// Decodes a message from a peer. Older peers add an empty snapshot to every message; it is decoded as nil.

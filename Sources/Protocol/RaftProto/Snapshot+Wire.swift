@@ -2,12 +2,13 @@ internal import Base
 public import MartletEtcdProto
 public import RaftCore
 
-// raftpb.ConfState { voters = 1; learners = 2; voters_outgoing = 3; learners_next = 4; auto_leave = 5 }, its lists not
-// packed; SnapshotMetadata { conf_state = 1; index = 2; term = 3 }; Snapshot { data = 1; metadata = 2 }. Encoded as
-// etcd up to 3.6 does: numbers and inner messages always, lists and data only if not empty.
+// This file encodes raftpb.ConfState { voters = 1; learners = 2; voters_outgoing = 3; learners_next = 4; auto_leave = 5
+// }, SnapshotMetadata { conf_state = 1; index = 2; term = 3 } and Snapshot { data = 1; metadata = 2 }. As in etcd up to
+// 3.6, lists are not packed, numbers and inner messages are always written, and lists and data only if they are not
+// empty.
 
 extension ConfState {
-    /// Appends the encoding.
+    /// Appends the membership's protobuf encoding, a `raftpb.ConfState`.
     public func encode(to out: inout [UInt8]) {
         for (field, list) in [(1, voters), (2, learners), (3, votersOutgoing), (4, learnersNext)] {
             for id in list { Wire.appendVarintField(field, id.rawValue, to: &out) }
@@ -29,7 +30,7 @@ extension ConfState {
 }
 
 extension SnapshotMetadata {
-    /// Appends the encoding.
+    /// Appends the snapshot metadata's protobuf encoding.
     public func encode(to out: inout [UInt8]) {
         var inner: [UInt8] = []
         confState.encode(to: &inner)
@@ -48,7 +49,7 @@ extension SnapshotMetadata {
 }
 
 extension Snapshot {
-    /// Appends the encoding.
+    /// Appends the snapshot's protobuf encoding.
     public func encode(to out: inout [UInt8]) {
         if !data.isEmpty { Wire.appendBytesField(1, data, to: &out) }
         var inner: [UInt8] = []

@@ -1,14 +1,15 @@
 package import Base
 
-/// Who has called a member in the last seconds, and for which keys.
+/// A report of which clients have called a member in the last few seconds, and for which key prefixes. The member
+/// serves it as JSON, and `martletctl top` shows it.
 package struct Activity: Sendable, Equatable {
     package static let path: String = "/martlet/v1/activity"
-    /// The most rows of each list.
+    /// The default maximum number of rows in each list of the JSON report.
     package static let rowLimit: Int = 100
 
-    /// Calls and their bytes.
+    /// The number of calls, and their bytes, that one client, connection or prefix has caused.
     package struct Load: Sendable, Equatable {
-        /// Calls that change nothing.
+        /// The number of calls that change nothing.
         package var reads: Int
         package var writes: Int
         package var requestBytes: Int
@@ -21,7 +22,7 @@ package struct Activity: Sendable, Equatable {
             self.responseBytes = responseBytes
         }
 
-        /// What "busiest" means: a call counts as much as a KiB that it carries.
+        /// The measure by which the busiest rows are chosen: the bytes transferred, plus 1 KiB for each call.
         package var weight: Int { (reads + writes) << 10 + requestBytes + responseBytes }
 
         package mutating func add(_ other: Load) {
@@ -34,7 +35,7 @@ package struct Activity: Sendable, Equatable {
 
     package struct Client: Sendable, Hashable {
         package var address: String
-        /// Empty for none.
+        /// The client's user name, which is empty for a client without a user.
         package var user: String
 
         package init(address: String, user: String) {
@@ -43,20 +44,20 @@ package struct Activity: Sendable, Equatable {
         }
     }
 
-    /// The time that the counts cover.
+    /// The length of the period that the counts cover.
     package var milliseconds: Int = 0
     /// Whether some counts are estimates from a sample of the calls.
     package var isSampled: Bool = false
     package var total: Load = Load()
-    /// By host and user.
+    /// The load of each client, identified by host and user.
     package var clients: [Client: Load] = [:]
-    /// By host, port and user.
+    /// The load of each connection, identified by host, port and user.
     package var connections: [Client: Load] = [:]
     package var prefixes: [[UInt8]: Load] = [:]
 
     package init() {}
 
-    /// Adds the counts of the same time.
+    /// Adds the counts of another report that covers the same period.
     package mutating func add(_ other: Activity) {
         milliseconds = max(milliseconds, other.milliseconds)
         isSampled = isSampled || other.isSampled
@@ -97,7 +98,7 @@ extension Activity {
         ])
     }
 
-    /// Nil for another document.
+    /// Decodes a report from its JSON. Returns nil if the document is not an activity report.
     package init?(_ json: JSON) {
         func rows<Name>(_ list: String, _ name: (JSON) -> Name?) -> [Name: Load]? {
             guard let items = json[list]?.array else { return nil }
@@ -143,7 +144,7 @@ extension Activity.Load {
 }
 
 extension Activity {
-    /// The counts that the same rates would give in another time.
+    /// Returns the counts that the same rates would give over a period of `target` milliseconds.
     package func scaled(toMilliseconds target: Int) -> Activity {
         let factor: Double = Double(target) / Double(max(milliseconds, 100))
         func scale(_ count: Int) -> Int { Int(min(Double(count) * factor, 1e14)) }

@@ -14,7 +14,7 @@ extension JSON {
         return .string(String(decoding: text, as: UTF8.self))
     }
 
-    /// A number that is small enough to be added to others.
+    /// The value as a non-negative integer, or nil if it is not one or is so large that sums of counts could overflow.
     var count: Int? { unsigned.flatMap { $0 < 1 << 50 ? Int($0) : nil } }
 
     var decodedBase64: [UInt8]? {

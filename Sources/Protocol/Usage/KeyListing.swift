@@ -1,14 +1,17 @@
 package import Base
 
-/// One page of the keys under a prefix: a level, in which the keys of each lower level are one entry, or the keys that
-/// contain a text. It says which range to read next, and steps over lower levels: a level takes at most one read for
-/// each entry, however many keys there are.
+/// Builds one page of the console's listing of the keys under a prefix. The page shows either one level, like a
+/// directory in which each subdirectory is one entry, or the keys that contain a search text.
+///
+/// The caller reads the range that ``read`` names and passes the result to ``add(_:count:revision:)``, until `read` is
+/// nil. Subdirectories are skipped, so a level takes at most one read per entry, however many keys there are.
 package struct KeyListing: Sendable {
     package static let path: String = "/martlet/v1/keys"
-    /// A search ends its page after so many keys or so many of their bytes, and says where to continue.
+    /// The number of keys after which a search ends its page and reports where to continue. `searchedBytes` is the same
+    /// limit in bytes of keys.
     package static let searchedKeys: Int = 50_000
     package static let searchedBytes: Int = 4 << 20
-    /// A page ends early when its names have so many bytes.
+    /// The total size in bytes of the listed names at which a page ends early.
     package static let nameBytes: Int = 1 << 20
     private static let separator: UInt8 = UInt8(ascii: "/")
     private static let mostRows: Int = 2048
@@ -17,12 +20,13 @@ package struct KeyListing: Sendable {
         package static let limits: ClosedRange<Int> = 1...1000
 
         package var prefix: [UInt8] = []
-        /// No key before this one is listed or counted.
+        /// The first key of the page. Earlier keys are neither listed nor counted.
         package var from: [UInt8] = []
-        /// Nor this one and those behind it; empty for no such bound.
+        /// The exclusive upper bound of the keys that are listed and counted, or empty for no bound.
         package var to: [UInt8] = []
         package var limit: Int = 100
-        /// Searched behind the prefix, in any case of ASCII's letters; empty for a level.
+        /// The text to search for in the part of each key after the prefix, ignoring ASCII case. If it is empty, the
+        /// page lists one level instead.
         package var contains: [UInt8] = []
 
         package init() {}
@@ -43,13 +47,13 @@ package struct KeyListing: Sendable {
         }
     }
 
-    /// A range without its values.
+    /// A keys-only range that the listing needs to have read.
     package struct Read: Sendable, Equatable {
         package var key: [UInt8]
-        /// Nil for no end.
+        /// The exclusive end of the range, or nil to read to the last key.
         package var end: [UInt8]?
         package var limit: Int
-        /// 0 for the newest.
+        /// The revision to read at, or 0 for the current revision.
         package var revision: Int64
     }
 
@@ -57,7 +61,7 @@ package struct KeyListing: Sendable {
         package var name: [UInt8]
         package var isPrefix: Bool = false
         package var keys: Int = 1
-        /// Of a key; 0 for a prefix.
+        /// The key's mod revision, or 0 if the entry is a prefix.
         package var modRevision: Int64
 
         package init(name: [UInt8], modRevision: Int64) {
@@ -66,15 +70,16 @@ package struct KeyListing: Sendable {
         }
     }
 
-    /// Nil when the page is complete.
+    /// The range to read next, or nil when the page is complete.
     package private(set) var read: Read?
     package private(set) var entries: [Entry] = []
-    /// The `from` of the next page; nil on the last one.
+    /// The `from` parameter for the next page, or nil if this is the last page.
     package private(set) var next: [UInt8]?
     private let query: Query
     private let search: SubstringSearch
     private var revision: Int64 = 0
-    /// The keys from the page's start to the end of the query's range, and those from the last entry on.
+    /// The number of keys from the page's start to the end of the query's range. `sinceLast` counts from the last
+    /// listed entry instead.
     private var total: Int = 0
     private var sinceLast: Int = 0
     private var searched: Int = 0
@@ -88,25 +93,25 @@ package struct KeyListing: Sendable {
         let end: [UInt8]? = ends.min { $0.lexicographicallyPrecedes($1) }
         let start: [UInt8] = [[0], query.prefix, query.from].max { $0.lexicographicallyPrecedes($1) } ?? [0]
         read = Read(key: start, end: end, limit: query.contains.isEmpty ? query.limit + 1 : Self.mostRows, revision: 0)
-        // An empty range is read all the same, so that the caller is checked.
+        // An empty range is still read, so that the caller's permissions are checked.
         if let end, !start.lexicographicallyPrecedes(end) { read?.end = start }
     }
 
-    /// The first key behind those with a prefix; nil if there is none.
+    /// Returns the smallest key that is greater than all keys with `prefix`, or nil if there is none.
     package static func end(of prefix: [UInt8]) -> [UInt8]? {
         prefix.lastIndex { $0 < 0xFF }.map { prefix[..<$0] + [prefix[$0] + 1] }
     }
 
-    /// The response to ``read`` was too long.
-    /// - Returns: false if no shorter one can be asked for.
+    /// Lowers the limit of ``read`` after its response was too large.
+    /// - Returns: false if the limit cannot be lowered any further.
     package mutating func shorten() -> Bool {
         guard let limit = read?.limit, limit > 1 else { return false }
         read?.limit = (limit + 7) / 8
         return true
     }
 
-    /// Takes the response to ``read``.
-    /// - Parameter count: of all keys in its range.
+    /// Adds the result of ``read`` to the page, and works out the next read.
+    /// - Parameter count: the number of all keys in the range that was read, including those beyond its limit.
     package mutating func add(_ rows: [Entry], count: Int, revision: Int64) {
         guard var read else { preconditionFailure("the page is complete") }
         if read.revision == 0 {
@@ -136,7 +141,8 @@ package struct KeyListing: Sendable {
         }
         searched += rows.count
         if query.contains.isEmpty {
-            // Long reads pay where many of their keys are listed.
+            // Read more keys at a time if the last read yielded several entries, and fewer if most of its keys were
+            // skipped.
             read.limit = entries.count - before > 1 ? min(2 * read.limit, Self.mostRows) : max(read.limit / 8, 2)
         } else if searched >= Self.searchedKeys {
             return next = resume
@@ -145,7 +151,8 @@ package struct KeyListing: Sendable {
         self.read = read
     }
 
-    /// A separator at the start of a key begins its first level, and ends none.
+    /// Returns the entry that lists a key: the key itself, or the prefix of its subdirectory. A separator in a key's
+    /// first byte does not end a level.
     private func entry(for row: Entry) -> Entry {
         guard query.contains.isEmpty,
             let end = row.name.dropFirst(max(query.prefix.count, 1)).firstIndex(of: Self.separator)
@@ -159,7 +166,7 @@ package struct KeyListing: Sendable {
         if entries.last?.isPrefix == true { entries[entries.count - 1].keys = sinceLast - keysLeft }
     }
 
-    /// As in the gateway, keys are in Base64 and revisions are strings.
+    /// The page as JSON. As in the gateway, keys are in Base64 and revisions are strings.
     package var json: JSON {
         let list: [JSON] = entries.map {
             .fields([

@@ -1,32 +1,32 @@
 package import Base
 
-/// The number and the size of the keys under a prefix, in total and for its largest parts.
+/// The report of `martletctl du`: the number and size of the keys under a prefix, in total and for its largest parts.
 package struct KeyUsage: Sendable, Equatable {
     package static let path: String = "/martlet/v1/usage"
     /// The gRPC method that serves this path and that of ``Activity``.
     package static let method: String = "martlet.v1.Inspection/Get"
 
-    /// What is counted, and how it is grouped.
+    /// The parameters of a usage report: which keys are counted, and how they are grouped into parts.
     package struct Query: Sendable, Equatable {
         package static let depths: ClosedRange<Int> = 1...64
         package static let limits: ClosedRange<Int> = 1...1000
 
         package var prefix: [UInt8] = []
-        /// How many levels below the prefix tell the parts apart.
+        /// The number of levels below the prefix by which keys are grouped into parts.
         package var depth: Int = 1
-        /// The most parts that are listed.
+        /// The maximum number of parts that are listed.
         package var limit: Int = 20
         package var separator: UInt8 = UInt8(ascii: "/")
 
         package init() {}
     }
 
-    /// The keys under one prefix, or one key above the depth.
+    /// One row of the report: all keys under one prefix, or a single key that has fewer levels than the query's depth.
     package struct Part: Sendable, Equatable {
         package var name: [UInt8]
         package var isPrefix: Bool
         package var keys: Int
-        /// Of the keys and their values, without history.
+        /// The total size of the keys and their current values, without older revisions.
         package var bytes: Int
 
         package init(name: [UInt8], isPrefix: Bool, keys: Int, bytes: Int) {
@@ -42,12 +42,12 @@ package struct KeyUsage: Sendable, Equatable {
     package var bytes: Int = 0
     /// How many parts there are, listed or not.
     package var partCount: Int = 0
-    /// The largest first; equal ones in the order of their names.
+    /// The listed parts, largest first. Parts of equal size are ordered by name.
     package var parts: [Part] = []
 
     package init() {}
 
-    /// As in the gateway, keys are in Base64 and the revision is a string.
+    /// The report as JSON. As in the gateway, keys are in Base64 and the revision is a string.
     package var json: JSON {
         let list: [JSON] = parts.map {
             .fields([
@@ -61,7 +61,7 @@ package struct KeyUsage: Sendable, Equatable {
         ])
     }
 
-    /// Nil for another document.
+    /// Decodes a report from its JSON. Returns nil if the document is not a usage report.
     package init?(_ json: JSON) {
         guard let revision = json["revision"]?.string.flatMap({ Int64($0) }), let keys = json["keys"]?.count,
             let bytes = json["bytes"]?.count, let partCount = json["part_count"]?.count, let list = json["parts"]?.array
@@ -79,7 +79,7 @@ package struct KeyUsage: Sendable, Equatable {
     }
 }
 
-// As the query of a URL.
+// This extension converts a query to and from the query string of a URL.
 extension KeyUsage.Query {
     package var text: String {
         func escaped(_ bytes: [UInt8]) -> String { bytes.map { "%" + Hexadecimal.text([$0]) }.joined() }

@@ -1,6 +1,6 @@
 internal import Base
 
-/// The query of a URL. Its values are bytes, which need not be UTF-8.
+/// Parses the query string of a URL. The values are bytes, because keys need not be UTF-8.
 enum QueryParameters {
     struct Parameter {
         var name: String

@@ -1,8 +1,8 @@
-/// Finds a text in any case of ASCII's letters, by Knuth, Morris and Pratt: clients choose both the text and the keys,
-/// so the time must not be the product of their lengths.
+/// Searches keys for a text, ignoring ASCII case. It uses the Knuth-Morris-Pratt algorithm, because clients choose both
+/// the text and the keys, so the time must not grow with the product of their lengths.
 struct SubstringSearch: Sendable {
     private let text: [UInt8]
-    /// For each prefix of the text, the length of the longest shorter prefix that also ends it.
+    /// For each prefix of the text, the length of its longest proper prefix that is also its suffix.
     private var borders: [Int] = [0]
 
     init(_ text: [UInt8]) {
@@ -10,7 +10,7 @@ struct SubstringSearch: Sendable {
         for byte in self.text.dropFirst() { borders.append(advance(borders[borders.count - 1], by: byte)) }
     }
 
-    /// O(the number of bytes).
+    /// Returns whether `bytes` contains the text. O(bytes).
     func isFound(in bytes: ArraySlice<UInt8>) -> Bool {
         var matched: Int = 0
         for byte in bytes {

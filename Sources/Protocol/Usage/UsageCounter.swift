@@ -1,18 +1,20 @@
-/// Adds up keys that arrive in their order. The keys of a part follow each other, so only the largest parts are kept:
-/// the memory depends on the query's limit, not on the keys.
+/// Builds a ``KeyUsage`` report from keys that are added in sorted order. The keys of a part are adjacent, so only the
+/// largest parts have to be kept. The memory therefore depends on the query's limit, not on the number of keys.
 package struct UsageCounter: Sendable {
-    /// Bytes of a part's name behind the prefix. Keys that agree in so many count as one part.
+    /// The maximum length in bytes of a part's name after the prefix. Keys that agree in that many bytes count as one
+    /// part.
     package static let longestName: Int = 1024
 
     private let query: KeyUsage.Query
     private var usage: KeyUsage = KeyUsage()
     private var current: KeyUsage.Part = KeyUsage.Part(name: [], isPrefix: false, keys: 0, bytes: 0)
-    /// A further part must be larger than this to be listed.
+    /// The size in bytes that a further part must exceed to be listed.
     private var threshold: Int = -1
 
     package init(_ query: KeyUsage.Query) { self.query = query }
 
-    /// - Parameter key: begins with the query's prefix, and follows the key before it. O(its length), amortized.
+    /// Counts one key. Amortized O(length of the key).
+    /// - Parameter key: a key that begins with the query's prefix and sorts after the previous key.
     package mutating func add(_ key: Span<UInt8>, valueBytes: Int) {
         if !current.isPrefix || !continuesPart(key) {
             closePart()
@@ -39,7 +41,8 @@ package struct UsageCounter: Sendable {
         return true
     }
 
-    /// A separator at the start of a key begins its first level, and ends none.
+    /// Returns the length of the name of the part that `key` belongs to, and whether that name is a prefix. A separator
+    /// in a key's first byte does not end a level.
     private func part(of key: Span<UInt8>) -> (length: Int, isPrefix: Bool) {
         let longest: Int = query.prefix.count + Self.longestName
         var index = max(query.prefix.count, 1)
@@ -64,7 +67,7 @@ package struct UsageCounter: Sendable {
     }
 
     private mutating func keepLargest() {
-        // The sort is stable, and the parts have come in the order of their names.
+        // Parts of equal size stay ordered by name, because they were added in that order and the sort is stable.
         usage.parts.sort { $0.bytes > $1.bytes }
         guard usage.parts.count >= query.limit else { return }
         usage.parts.removeLast(usage.parts.count - query.limit)

@@ -1,14 +1,15 @@
 internal import SwiftProtobuf
 
-/// The bytes that etcd would log for a client's request. etcd logs the request as encoded by its own encoder, not as
-/// sent by the client, and its older decoder distinguishes an empty field from an absent one. So every member must get
-/// the same bytes (docs/internals/compatibility.md).
+/// Converts a client's request to the bytes that etcd would put into the raft log. etcd logs a request as its own
+/// encoder writes it, not as the client sent it, and its older decoder distinguishes an empty field from an absent one.
+/// So every member must get the same bytes (docs/internals/compatibility.md).
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public enum CanonicalRequest {
     /// Maximum nesting depth of messages that are re-encoded: 128 nested transactions, etcd's limit unless
     /// `--max-txn-ops` is raised. Canonical requests are not re-encoded and have no such limit.
     private static let messageDepth = 260
 
+    /// Returns the canonical encoding of a `PutRequest`.
     /// - Parameter form: the form of `message` that its decoder reported.
     /// - Returns: `message` itself if it is canonical, as almost every request is.
     /// - Throws: if versions of etcd interpret the request differently.
@@ -32,8 +33,8 @@ public enum CanonicalRequest {
         form == .canonical ? message : try encode(Etcdserverpb_AlarmRequest.self, message, form)
     }
 
-    /// The data of an entry, an `InternalRaftRequest`, without unknown fields. Known fields with an unexpected wire
-    /// type count as unknown.
+    /// Re-encodes the data of a log entry, an `InternalRaftRequest`, without its unknown fields. Known fields with an
+    /// unexpected wire type count as unknown.
     public static func entry(_ data: [UInt8]) throws(EtcdError) -> [UInt8] {
         try encode(Etcdserverpb_InternalRaftRequest.self, data, .equivalent, keepsUnknownFields: false)
     }

@@ -1,4 +1,4 @@
-/// A `Compare`, decoded in place.
+/// One `Compare` of a transaction, decoded in place: its key and value are offsets into the message's bytes.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct CompareCommand: Sendable, Equatable {
     public enum Result: Sendable, Equatable {
@@ -6,7 +6,7 @@ public struct CompareCommand: Sendable, Equatable {
         case greater
         case less
         case notEqual
-        /// Any other number: always true.
+        /// An enum number that is not defined. Such a compare is always true.
         case unknown
     }
 
@@ -19,7 +19,7 @@ public struct CompareCommand: Sendable, Equatable {
         case unknown
     }
 
-    /// The operand: the message's `target_union`.
+    /// The value to compare with, from the message's `target_union`.
     public enum Operand: Sendable, Equatable {
         case none
         case version(Int64)

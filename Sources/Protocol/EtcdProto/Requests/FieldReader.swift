@@ -2,11 +2,11 @@
 /// produce the same bytes: each field at most once, ascending, no default values, unknown fields last.
 ///
 /// A field with an unexpected wire type is skipped as unknown, as google.golang.org/protobuf (etcd 3.7) does.
-/// gogo/protobuf (3.4 to 3.6) refuses the message, hence `WireForm.disputed`.
+/// gogo/protobuf (3.4 to 3.6) refuses such a message, so its form becomes `WireForm.disputed`.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 struct FieldReader {
     private var cursor: WireCursor
-    /// The number of the last known field; the maximum after an unknown field.
+    /// The number of the last known field that was read, or `Int.max` after an unknown field.
     private var last = 0
 
     init(_ range: Range<Int>) { cursor = WireCursor(range) }
@@ -44,7 +44,7 @@ struct FieldReader {
         target = number != 0
     }
 
-    /// An enum: 32 bits, the upper ones are dropped.
+    /// Reads an enum field. Enums have 32 bits, so the upper bits of the varint are dropped.
     @inline(__always)
     mutating func read(_ value: WireValue, _ field: Int, into target: inout Int32) {
         guard case .varint(let number) = value else { return note(.disputed) }
@@ -59,13 +59,14 @@ struct FieldReader {
 
     // MARK: Other fields
 
-    /// The field of a `oneof` whose fields are numbered `first` to `last`; it is encoded even with a default value.
+    /// Records a field of the `oneof` whose fields are numbered `first` to `last`. Such a field is canonical even if it
+    /// has its default value.
     mutating func readMember(_ first: Int, through last: Int) {
         if self.last >= first { note(.equivalent) }
         self.last = last
     }
 
-    /// An element of a repeated message field; nil for a value of another wire type.
+    /// Returns the position of an element of a repeated message field, or nil if the value has another wire type.
     mutating func readElement(_ value: WireValue, _ field: Int) -> Range<Int>? {
         guard case .bytes(let range) = value else {
             note(.disputed)
@@ -76,6 +77,6 @@ struct FieldReader {
         return range
     }
 
-    /// An unknown field. etcd encodes those after the known ones.
+    /// Records an unknown field. etcd encodes unknown fields last, so a known field after this one is not canonical.
     mutating func readUnknown() { last = .max }
 }

@@ -1,4 +1,5 @@
-/// The envelope of every command in the log, `InternalRaftRequest`: the request ID and the position of the request.
+/// Decodes `InternalRaftRequest`, the envelope of every command in the raft log, into the request's ID, its user and
+/// the position of the request itself.
 /// Format: docs/formats/backend.md, "Raft entries".
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct InternalRequest: Sendable {
@@ -40,14 +41,14 @@ public struct InternalRequest: Sendable {
         case request(Kind, Range<Int>)
         /// A request of the v2 API inside the envelope.
         case legacy(Range<Int>)
-        /// Only fields that are unknown to this version.
+        /// The envelope contains only fields that this version does not know.
         case unknown(field: Int)
         case none
     }
 
     /// The request ID for which the proposer waits; 0 for none.
     public private(set) var id: UInt64 = 0
-    /// The range of the name of the user who made the request; empty for none.
+    /// The position in the entry's bytes of the requesting user's name. The range is empty if there is no user.
     public private(set) var user = 0..<0
     /// The auth revision at which the user's rights were checked before the request was proposed.
     public private(set) var authRevision: UInt64 = 0
@@ -93,7 +94,7 @@ public struct V2Request: Sendable {
     public let method: String
     public let path: String
     public let value: String
-    /// Whether it fails unless the key exists: by `prevValue`, `prevIndex` or `prevExist=true`.
+    /// Whether the request fails unless its key exists, because it sets `prevValue`, `prevIndex` or `prevExist=true`.
     package let needsKey: Bool
 
     public init(_ bytes: [UInt8], at range: Range<Int>) throws(WireError) {
@@ -103,7 +104,7 @@ public struct V2Request: Sendable {
         path = try message.text(3)
         value = try message.text(4)
         let hasCondition: Bool = (try? message.text(6))?.isEmpty == false || (try? message.unsigned(7)) ?? 0 > 0
-        // `prevExist=false` creates the key, whatever the other two say.
+        // With `prevExist=false` the request creates the key, regardless of `prevValue` and `prevIndex`.
         let namesExistence: Bool = (try? message.elements(8))?.isEmpty == false
         needsKey = method == "PUT" && (namesExistence ? (try? message.bool(8)) == true : hasCondition)
     }

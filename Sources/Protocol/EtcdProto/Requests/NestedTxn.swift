@@ -1,8 +1,8 @@
-/// Wraps a transaction into another one without further operations.
+/// Wraps a transaction in an outer transaction that has no other operations, and unwraps the response.
 ///
-/// Up to etcd 3.6, only the member that received the request checks the ranges of a transaction. The others drop these
-/// ranges first, and so execute a transaction that this member refuses because of a compacted or future revision. The
-/// ranges of nested transactions are not dropped (docs/internals/compatibility.md).
+/// Up to etcd 3.6, only the member that received a transaction checks its ranges. The other members drop these ranges
+/// first, and so execute a transaction that the receiving member refuses for a compacted or future revision. Wrapping
+/// prevents this, because the ranges of nested transactions are not dropped (docs/internals/compatibility.md).
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public enum NestedTxn {
     /// A `TxnRequest` whose only operation is `request`.
@@ -15,7 +15,7 @@ public enum NestedTxn {
         return out
     }
 
-    /// The inner `TxnResponse` of a response to `request`, with the header of the outer one.
+    /// Returns the inner `TxnResponse` from the response to a wrapped transaction, with the outer response's header.
     public static func response(_ response: ArraySlice<UInt8>) throws(WireError) -> [UInt8] {
         let bytes = Array(response)
         let outer = try WireMessage(bytes)
@@ -24,7 +24,7 @@ public enum NestedTxn {
         if let operation = try outer.contents(3).last,
             let inner = try WireMessage(bytes, in: operation).contents(4).last
         {
-            // Its first field is its own header, which is empty.
+            // Skip the inner response's first field, which is its own, empty header.
             var cursor = WireCursor(inner)
             _ = try cursor.next(in: bytes.span)
             out += bytes[cursor.offset..<inner.upperBound]

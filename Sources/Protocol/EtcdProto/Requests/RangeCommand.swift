@@ -5,7 +5,7 @@ public struct RangeCommand: Sendable, Equatable {
         case none
         case ascending
         case descending
-        /// Any other number; interpreted as "do not sort".
+        /// An enum number that is not defined. It is interpreted as "do not sort".
         case unknown
     }
 
@@ -72,14 +72,14 @@ public struct RangeCommand: Sendable, Equatable {
         minModRevision != 0 || maxModRevision != 0 || minCreateRevision != 0 || maxCreateRevision != 0
     }
 
-    /// etcd's checks before it accepts the request, in the same order.
+    /// Validates the request with etcd's checks, in etcd's order.
     public func check() throws(EtcdError) {
         if key.isEmpty { throw .emptyKey }
         if sortOrder == .unknown || sortTarget == .unknown { throw .invalidSortOption }
     }
 
-    /// etcd's checks before it streams the results. It accepts a sort target other than the key if there is no sort
-    /// order.
+    /// Validates a `RangeStream` request with etcd's checks. etcd accepts a sort target other than the key only if
+    /// there is no sort order.
     public func checkStream() throws(EtcdError) {
         try check()
         guard sortOrder == .none || (sortTarget == .key && sortOrder == .ascending) else { throw .streamCannotSort }

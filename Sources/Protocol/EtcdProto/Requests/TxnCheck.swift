@@ -25,7 +25,7 @@ public struct TxnCheck: Sendable {
         }
         guard command.form < .disputed, command.depth <= TxnCommand.depthLimit else { throw .malformedRequest }
         try checkOperations()
-        // A duplicate change of a key requires a put and another put or delete.
+        // A key can be changed twice only if there is a put and at least one more put or delete.
         var puts = 0
         var deletes = 0
         for operation in command.operations {
@@ -62,7 +62,8 @@ public struct TxnCheck: Sendable {
         }
     }
 
-    /// - Returns: the operations of both branches, and the limit for its nested transactions.
+    /// Checks a transaction's number of operations and its compare keys.
+    /// - Returns: the operations of both branches, and the limit that remains for its nested transactions.
     private func enter(
         _ txn: TxnCommand.Txn, budget: Int
     ) throws(EtcdError) -> (operations: Range<Int>, budget: Int) {

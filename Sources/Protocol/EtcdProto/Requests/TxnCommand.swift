@@ -4,22 +4,22 @@
 /// contains it. Their compares and operations are in `compares` and `operations`. Decoding also works level by level,
 /// without recursion, so no request can exhaust the stack, and nesting has no limit here.
 ///
-/// One value serves many requests: `read` keeps the capacity of its arrays.
+/// One value can be reused for many requests, because `read` keeps the capacity of its arrays.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct TxnCommand: Sendable, Equatable {
-    /// etcd 3.7 cannot decode an entry whose transactions are nested deeper: google.golang.org/protobuf decodes at most
-    /// 10,000 nested messages; each transaction counts as two, the entry and the innermost operation as one each. One
-    /// more transaction is reserved for ``NestedTxn``. Older versions have no limit.
+    /// The maximum nesting depth of transactions that etcd 3.7 can decode in a log entry. google.golang.org/protobuf
+    /// decodes at most 10,000 nested messages; each transaction counts as two, and the entry and the innermost
+    /// operation as one each. One more level is reserved for ``NestedTxn``. Older versions of etcd have no limit.
     public static let depthLimit = 4998
 
     public struct Txn: Sendable, Equatable {
-        /// Indices into `compares`.
+        /// The transaction's compares, as indices into ``TxnCommand/compares``.
         public fileprivate(set) var compares = 0..<0
-        /// Indices into `operations`.
+        /// The operations of the then-branch, as indices into `operations`.
         public fileprivate(set) var success = 0..<0
-        /// Indices into `operations`, next to those of `success`.
+        /// The operations of the else-branch, as indices into `operations`. They directly follow the then-branch.
         public fileprivate(set) var failure = 0..<0
-        /// 1 for the outermost transaction.
+        /// The nesting depth, which is 1 for the outermost transaction.
         public fileprivate(set) var depth: Int
         fileprivate var position: Range<Int>
     }
@@ -28,9 +28,9 @@ public struct TxnCommand: Sendable, Equatable {
         case range(RangeCommand)
         case put(PutCommand)
         case deleteRange(DeleteRangeCommand)
-        /// An index into `txns`.
+        /// A nested transaction, given by its index in `txns`.
         case txn(Int)
-        /// No field of the `oneof` is set.
+        /// An operation in which no field of the `oneof` is set.
         case empty
     }
 
@@ -50,7 +50,7 @@ public struct TxnCommand: Sendable, Equatable {
 
     public init(_ bytes: [UInt8]) throws(WireError) { try read(bytes.span, at: bytes.indices) }
 
-    /// Decodes another message. O(bytes).
+    /// Replaces the contents with the message at `range` of `bytes`, reusing the arrays. O(bytes).
     public mutating func read(_ bytes: Span<UInt8>, at range: Range<Int>) throws(WireError) {
         txns.removeAll(keepingCapacity: true)
         compares.removeAll(keepingCapacity: true)
@@ -141,8 +141,8 @@ public struct TxnCommand: Sendable, Equatable {
         operations[txns[0].success.lowerBound..<txns[0].failure.upperBound]
     }
 
-    /// Whether it can be executed without a proposal: both branches contain only ranges. A nested transaction counts as
-    /// a change.
+    /// Whether the transaction can be executed without a proposal, because both branches contain only ranges. A nested
+    /// transaction counts as a write.
     public var isReadOnly: Bool {
         outerOperations.allSatisfy { operation in
             if case .range = operation { true } else { false }
@@ -156,7 +156,8 @@ public struct TxnCommand: Sendable, Equatable {
         }
     }
 
-    /// Whether every range in it is serializable; also true of a transaction without operations.
+    /// Whether every operation of the transaction is a serializable range. This is also true if there are no
+    /// operations.
     public var isSerializable: Bool {
         outerOperations.allSatisfy { operation in
             if case .range(let range) = operation { range.isSerializable } else { false }
@@ -183,14 +184,14 @@ public struct TxnCommand: Sendable, Equatable {
 
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 extension DeleteRangeCommand {
-    /// As ``TxnCommand/openEmptyRangeEnds(_:)``.
+    /// Extends a present but empty `range_end` to the end of the keys; see ``TxnCommand/openEmptyRangeEnds(_:)``.
     public mutating func openEmptyRangeEnd(_ zero: Range<Int>) { rangeEnd.openIfEmpty(zero) }
 }
 
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 extension Range<Int> {
-    /// The decoders leave `0..<0` for an absent field. A field of an entry never starts at 0, where the envelope's tag
-    /// is.
+    /// Replaces the position of a present but empty field with `zero`. An absent field is `0..<0`, which no present
+    /// field can be, because the envelope's tag is at offset 0 of an entry.
     fileprivate mutating func openIfEmpty(_ zero: Range<Int>) {
         if isEmpty, lowerBound > 0 { self = zero }
     }

@@ -15,21 +15,22 @@
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 struct TxnOverlap: Sendable {
     private enum Change {
-        /// The rank of the key among all put keys.
+        /// A put, given by the rank of its key among all put keys.
         case put(Int)
-        /// The ranks of the put keys that the range covers.
+        /// A delete, given by the ranks of the put keys that its range covers.
         case delete(Range<Int>)
     }
 
-    /// The ranges of all distinct put keys, ascending by key.
+    /// The positions of all distinct put keys in the message, sorted by key. A key's index here is its rank.
     private var keys: [Range<Int>] = []
-    /// By rank: how often the key is put by the changes in force.
+    /// The number of currently applied puts of each key, indexed by the key's rank.
     private var putCounts: [Int] = []
-    /// A Fenwick tree over ranks of differences: its prefix sum is the number of deletes in force that cover a rank.
+    /// A Fenwick tree of differences, indexed by rank. Its prefix sum is the number of currently applied deletes that
+    /// cover a rank.
     private var deleteTree: [Int] = []
-    /// The changes in force, in the order of the walk.
+    /// The changes that the walk has applied, in order. The walk uses this list to undo and restore a branch.
     private var trail: [Change] = []
-    /// By transaction: the operations of its two branches, nested ones included.
+    /// The number of operations in each branch, including nested ones, indexed by transaction.
     private var weights: [(success: Int, failure: Int)] = []
 
     /// Whether no branch changes a key twice. All keys must be non-empty. O(n log n) key comparisons.
@@ -47,18 +48,19 @@ struct TxnOverlap: Sendable {
     }
 
     private enum Step {
-        /// Walk a list of operations and keep its changes in force, on the trail.
+        /// Walk a list of operations, apply its changes, and record them in `trail`.
         case list(Range<Int>)
         case txn(Int)
-        /// Undo the trail of a transaction's first branch from here on, and walk the other branch.
+        /// Undo the changes of a transaction's first branch, which start at `from` in `trail`, and walk the other
+        /// branch.
         case otherBranch(from: Int, Range<Int>)
-        /// Put this part of the trail in force again.
+        /// Apply the changes in this part of `trail` again.
         case restore(Range<Int>)
         /// Apply the puts of a list, which come last.
         case puts(Range<Int>)
     }
 
-    /// Walks a branch; false when one of its changes is refused.
+    /// Walks a branch, and returns false if it changes a key twice.
     private mutating func walk(_ branch: Range<Int>, _ command: TxnCommand, _ bytes: Span<UInt8>) -> Bool {
         var steps = [Step.list(branch)]
         while let step = steps.popLast() {
@@ -154,7 +156,7 @@ struct TxnOverlap: Sendable {
         return low
     }
 
-    /// Nested transactions follow the one that contains them, so one pass from the end computes the sums.
+    /// Computes `weights`. Nested transactions follow the one that contains them, so one backward pass is enough.
     private mutating func weigh(_ command: TxnCommand) {
         weights = [(success: Int, failure: Int)](repeating: (0, 0), count: command.txns.count)
         for index in command.txns.indices.reversed() {
@@ -172,7 +174,7 @@ struct TxnOverlap: Sendable {
     }
 }
 
-/// Bytewise order: negative, zero or positive as `a` is below, equal to or above `b`.
+/// Compares two keys bytewise. The result is negative, zero or positive if `a` is below, equal to or above `b`.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 private func compareKeys(_ a: Range<Int>, _ b: Range<Int>, in bytes: Span<UInt8>) -> Int {
     for i in 0..<min(a.count, b.count) {

@@ -32,7 +32,7 @@ public struct PutCommand: Sendable, Equatable {
         form = reader.form
     }
 
-    /// etcd's checks before it accepts the request, in the same order.
+    /// Validates the request with etcd's checks, in etcd's order.
     public func check() throws(EtcdError) {
         if key.isEmpty { throw .emptyKey }
         if ignoresValue && !value.isEmpty { throw .valueProvided }
@@ -40,7 +40,7 @@ public struct PutCommand: Sendable, Equatable {
     }
 }
 
-/// A `DeleteRangeRequest`, decoded in place.
+/// A `DeleteRangeRequest`, decoded in place: its keys are offsets into the message's bytes.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct DeleteRangeCommand: Sendable, Equatable {
     public var key = 0..<0
@@ -68,17 +68,17 @@ public struct DeleteRangeCommand: Sendable, Equatable {
         form = reader.form
     }
 
-    /// etcd's check before it accepts the request.
+    /// Validates the request as etcd does: the key must not be empty.
     public func check() throws(EtcdError) {
         if key.isEmpty { throw .emptyKey }
     }
 }
 
-/// A `CompactionRequest`.
+/// A decoded `CompactionRequest`, which asks to remove the history before `revision`.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct CompactionCommand: Sendable, Equatable {
     public var revision: Int64 = 0
-    /// The response waits until the history is removed from the file of the member that received the request.
+    /// Whether the response waits until the history has been removed from the receiving member's backend file.
     public var isPhysical = false
     public private(set) var form = WireForm.canonical
 
@@ -100,20 +100,20 @@ public struct CompactionCommand: Sendable, Equatable {
     public init(_ bytes: [UInt8]) throws(WireError) { try self.init(bytes, at: bytes.indices) }
 }
 
-/// An `AlarmRequest`.
+/// A decoded `AlarmRequest`, which lists, raises or clears alarms.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct AlarmCommand: Sendable, Equatable {
     public enum Action: Sendable, Equatable {
         case get
         case activate
         case deactivate
-        /// Any other number: no effect.
+        /// An enum number that is not defined. Such a request has no effect.
         case unknown
     }
 
     public var action = Action.get
     public var member: UInt64 = 0
-    /// The number of an `AlarmType`, known or not.
+    /// The raw number of the `AlarmType`, which may be one that this version does not know.
     public var alarm: Int32 = 0
     public private(set) var form = WireForm.canonical
 

@@ -11,8 +11,8 @@ public import Platform
 internal import Synchronization
 public import Tracing
 
-/// Serves a member's clients: gRPC and HTTP on the client addresses, together or apart, metrics and health on further
-/// ones.
+/// Serves a member's clients. It serves gRPC and HTTP on the client addresses, on one port or on separate ones, and
+/// metrics and health checks on further addresses.
 ///
 /// ```swift
 /// let server = ClientServer(
@@ -24,51 +24,53 @@ public import Tracing
 /// ```
 public final class ClientServer: Sendable {
     public struct Configuration: Sendable {
-        /// The largest encoded raft request; the largest message of a client may have 512 KiB more.
+        /// The maximum size of an encoded raft request. A client's gRPC message may be 512 KiB larger.
         public var maxRequestBytes = 1_572_864
-        /// Zero for no limit.
+        /// The maximum number of concurrent streams on one HTTP/2 connection, or zero for no limit.
         public var maxConcurrentStreams = UInt32.max
-        /// Operations in one list of a transaction.
+        /// The maximum number of operations in one list of a transaction.
         public var maxTxnOperations = 128
         /// Memory, in bytes, for the requests and responses of all clients together.
         public var clientMemory = ClientLimits.defaultBudget
         /// Interval of progress notifications for watchers without events, if their clients request them.
         public var watchProgressInterval = Duration.seconds(600)
-        /// Shortest time between two pings of a client.
+        /// The minimum time that a client must leave between two keepalive pings.
         public var keepaliveMinTime = Duration.seconds(5)
-        /// Idle time before the server pings; zero for never.
+        /// The idle time after which the server pings a client, or zero to send no pings.
         public var keepaliveInterval = Duration.seconds(7200)
-        /// Timeout for the response to a ping; zero for none.
+        /// How long the server waits for the response to a ping, or zero for no timeout.
         public var keepaliveTimeout = Duration.seconds(20)
-        /// Slower calls are logged.
+        /// Calls that take longer than this are logged.
         public var slowCall = Duration.milliseconds(300)
         /// Whether metrics include the durations of unary calls.
         public var measuresCalls = false
-        /// Gets a span of each unary call, with one for each stage of a change if the member reports these.
+        /// The tracer that records a span for each unary call, with a child span for each stage of a write if the
+        /// member reports the stages.
         public var tracer: (any Tracer)?
-        /// Takes the lines of the audit log; nil for none.
+        /// The callback that receives the audit log's lines, or nil to turn the audit log off.
         package var audit: AuditRecorder.Output?
-        /// Serves the processor time of these threads at `/debug/pprof/`; nil: there is no such page.
+        /// Returns the CPU time of each thread for `/debug/pprof/`. If this is nil, that page is not served.
         public var threads: (@Sendable () -> [ThreadUsage])?
-        /// Timeout of the HTTP endpoints' requests to the member.
+        /// The timeout of the requests that the HTTP endpoints make to the member.
         public var requestTimeout = Duration.seconds(7)
-        /// The origins of other pages than the server's own that may call it; `*` for all.
+        /// The origins of foreign web pages that may call the server. `*` allows all origins.
         public var corsOrigins: [String] = []
-        /// The only names under which HTTP is served without TLS; `*` for all. If it is empty, only pages are limited:
-        /// to addresses, `localhost` and the advertised names.
+        /// The only host names under which HTTP is served without TLS; `*` allows all. If the list is empty, only
+        /// requests from web pages are restricted: to IP addresses, `localhost` and the advertised names.
         public var allowedHosts: [String] = []
         /// The hosts of the member's advertised URLs.
         package var advertisedNames: [String] = []
         /// Whether etcd's API is served as JSON, below `/v3/`.
         public var hasGateway = true
-        /// Needs the gateway.
+        /// The web console, or nil to serve none. The console needs the gateway.
         package var console: Console?
-        /// For the check `peer_connections`; nil: no other member answers.
+        /// Fetches the other members' reports for the `peer_connections` health check. If this is nil, the check
+        /// behaves as if no other member answered.
         package var survey: Console.Survey?
         package var tlsFiles: TLSFileReports = TLSFileReports()
         /// Whether other processes may listen on the same ports.
         public var reusesPorts = false
-        /// The version of etcd's API, as `/version` and the metrics name it.
+        /// The version of etcd's API that `/version` and the metrics report.
         public var serverVersion = "3.7.1"
 
         public init() {}
@@ -83,12 +85,12 @@ public final class ClientServer: Sendable {
     private let services: ServiceSet
     private let logins: Logins
     private let grpc: GRPCServer
-    /// Listeners for HTTP/1.1 alone.
+    /// The listeners that serve only HTTP/1.1.
     private let plainListeners = Mutex<[any Channel]>([])
 
     /// - Parameters:
-    ///   - group: the event loops that serve; not shut down by the server.
-    ///   - limit: counts the connections of all listeners; nil: as many as the system allows.
+    ///   - group: the event loops that serve the clients. The server does not shut them down.
+    ///   - limit: the limit on the connections of all listeners together, or nil for as many as the system allows.
     ///   - authentication: how clients log in, once authentication is switched on.
     ///   - processStatistics: reads the metrics of the process for `/metrics`.
     public init(
@@ -119,7 +121,8 @@ public final class ClientServer: Sendable {
         let logins = Logins(authentication)
         self.logins = logins
         logins.passwords.start()
-        // NIO traps if it cannot make a thread, so that is not left to the first long range.
+        // Start the range readers now: NIO traps if it cannot create a thread, and that must not happen at the first
+        // long range.
         _ = rangeReaders
         let services = ServiceSet(
             group: group, member: member, limits: configuration.limits(memory),
@@ -136,12 +139,12 @@ public final class ClientServer: Sendable {
             })
     }
 
-    /// The protocols for ALPN with a client, the preferred one first. Proxies offer both, and send gRPC in the one that
-    /// is chosen.
+    /// The ALPN protocols of a client listener, in order of preference. HTTP/2 comes first because proxies offer both
+    /// protocols, and send gRPC over whichever is chosen.
     public static let clientProtocols = ["h2", "http/1.1"]
-    /// The same where gRPC is served alone.
+    /// The ALPN protocols of a listener that serves only gRPC.
     public static let grpcProtocols = ["h2"]
-    /// The same where plain HTTP is served alone.
+    /// The ALPN protocols of a listener that serves only HTTP/1.1.
     public static let plainProtocols = ["http/1.1"]
 
     /// Listens for clients, all protocols on one port.
@@ -176,8 +179,8 @@ public final class ClientServer: Sendable {
         }
     }
 
-    /// Serves gRPC on a connection that was accepted elsewhere on one of the group's event loops; if it does not speak
-    /// HTTP/2, `http1` completes its pipeline. To be called on the channel's loop.
+    /// Serves gRPC on a connection that was accepted elsewhere, on one of the group's event loops. If the connection
+    /// does not speak HTTP/2, `http1` completes its pipeline. Call this on the channel's event loop.
     public func install(on channel: any Channel, http1: @escaping @Sendable (any Channel) throws -> Void) throws {
         try grpc.install(on: channel, http1: http1)
     }
@@ -191,7 +194,7 @@ public final class ClientServer: Sendable {
         try await serve(clientEndpoints, at: address, tls)
     }
 
-    /// Listens for requests for metrics and health alone.
+    /// Listens for HTTP requests, and serves only metrics and health checks.
     /// - Parameter tls: nil for plain connections; made with ``plainProtocols``.
     @discardableResult
     package func serveMetrics(
@@ -238,16 +241,16 @@ public final class ClientServer: Sendable {
         await logins.passwords.shutdown()
     }
 
-    /// Fails the calls that the member has left unanswered; call it when the member has stopped. A pending call and its
-    /// service retain each other, and with them the member.
+    /// Fails the calls that the member has left unanswered. Call this after the member has stopped: a pending call and
+    /// its service retain each other, and would keep the member alive too.
     package func failPendingCalls() async { await services.failPendingCalls() }
 }
 
 extension ClientServer.Configuration {
-    /// Bytes that a gRPC message may have on top of a request, for its other fields.
+    /// The number of bytes by which a gRPC message may exceed `maxRequestBytes`, to allow for its other fields.
     private static let messageOverhead = 512 << 10
 
-    /// The budget that `clientMemory` gives.
+    /// The memory budget in bytes that results from `clientMemory` and the size of the largest message.
     package var memoryLimit: Int {
         ClientLimits.budget(clientMemory, largestMessage: maxRequestBytes + Self.messageOverhead)
     }
@@ -275,7 +278,7 @@ extension ClientServer.Configuration {
     }
 
     func http2(_ memory: MemoryBudget) -> HTTP2ServerConfiguration {
-        // Longer than any process runs, and far from the end of the clock.
+        // A century stands in for "never": no process runs that long, and the deadline cannot overflow the clock.
         let never = TimeAmount.hours(24 * 365 * 100)
         var http2 = HTTP2ServerConfiguration()
         http2.memory = memory
@@ -284,7 +287,7 @@ extension ClientServer.Configuration {
         http2.tracesCalls = tracer != nil
         http2.maxConcurrentStreams = maxConcurrentStreams == 0 ? .max : maxConcurrentStreams
         http2.keepaliveMinTime = TimeAmount(keepaliveMinTime)
-        // At least a second, as in grpc-go.
+        // The keepalive interval is at least one second, as in grpc-go.
         http2.keepaliveInterval = keepaliveInterval == .zero ? never : TimeAmount(max(keepaliveInterval, .seconds(1)))
         http2.keepaliveTimeout = keepaliveTimeout == .zero ? never : TimeAmount(keepaliveTimeout)
         return http2

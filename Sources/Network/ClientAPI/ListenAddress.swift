@@ -1,7 +1,7 @@
 internal import MartletConnections
 internal import NIOCore
 
-/// Where to listen.
+/// The TCP address or Unix socket on which a server listens.
 public enum ListenAddress: Sendable, Equatable, CustomStringConvertible {
     case tcp(host: String, port: Int)
     case unix(path: String)
@@ -14,7 +14,7 @@ public enum ListenAddress: Sendable, Equatable, CustomStringConvertible {
     }
 }
 
-/// The error of an address that cannot be listened at, worded as in Go's `net` package, for which operators search:
+/// A failure to listen on an address. It is worded as in Go's `net` package, because operators search for that text:
 /// `listen tcp 127.0.0.1:2379: bind: address already in use`.
 public struct ListenError: Error, Sendable, Equatable, CustomStringConvertible {
     public var address: ListenAddress
@@ -27,7 +27,7 @@ public struct ListenError: Error, Sendable, Equatable, CustomStringConvertible {
         switch address {
         case .tcp(let host, let port):
             network = "tcp"
-            // A wildcard is named as the operator wrote it.
+            // Only `localhost` is shown resolved. A wildcard address is shown as the operator wrote it.
             let shown: String = host == "localhost" ? Listener.address(of: host) : host
             text = ListenAddress.tcp(host: shown, port: port).description
         case .unix(let path):

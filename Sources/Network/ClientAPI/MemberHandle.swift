@@ -4,8 +4,8 @@ public import MartletMemberCore
 public protocol MemberHandle: Sendable {
     /// Submits requests, all or none. The responses go to `sink`, one for each request, on any thread: also on the
     /// caller's, before the call returns.
-    /// - Parameter isIdle: the caller has no other work until it has the responses, so the call may take as long as a
-    ///   short sync of the disk.
+    /// - Parameter isIdle: whether the caller has no other work until it gets the responses. If so, this call may block
+    ///   for as long as a short disk sync.
     /// - Returns: false when the member's mailbox is full; no request was accepted then, and none gets a response.
     func submit(_ requests: [ClientRequest], sink: any ResponseSink, isIdle: Bool) -> Bool
 
@@ -15,8 +15,8 @@ public protocol MemberHandle: Sendable {
     @discardableResult
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool
 
-    /// False while the member holds or refuses the calls of its clients, which should use another one. Does not wait
-    /// for the member.
+    /// Whether the member is serving clients. It is false while the member holds back or refuses calls, and clients
+    /// should then use another member. Reading it does not wait for the member.
     var servesClients: Bool { get }
 
     /// The member's state after its last iteration. Does not wait for the member.

@@ -3,9 +3,9 @@ internal import MartletHTTP2
 internal import MartletUsage
 internal import NIOCore
 
-/// The services of all event loops; each is created on its loop at its first use.
+/// Owns the gRPC service and the JSON gateway of every event loop. Each is created on its loop when it is first used.
 final class ServiceSet: Sendable {
-    /// The services of one loop: for gRPC's connections, and for the gateway, whose calls have none.
+    /// The services of one event loop: one for gRPC connections, and the gateway, whose calls have no gRPC connection.
     private struct Services {
         var grpc: CallService<ServerConnection>?
         var gateway: Gateway?
@@ -14,7 +14,7 @@ final class ServiceSet: Sendable {
     private let boxes: [NIOLoopBoundBox<Services>]
     private let member: any MemberHandle
     private let limits: CallLimits
-    /// Nil for no gateways.
+    /// The limits of the JSON gateways, or nil if the gateway is turned off.
     private let gatewayLimits: Gateway.Limits?
     private let logins: Logins
     private let logger: Logger
@@ -31,7 +31,7 @@ final class ServiceSet: Sendable {
         self.logger = logger
     }
 
-    /// Call on that loop, which must be one of the group's.
+    /// Returns the gRPC service of an event loop. Call this on that loop, which must belong to the server's group.
     func service(of eventLoop: any EventLoop) -> CallService<ServerConnection> {
         let box = box(of: eventLoop)
         if let service = box.value.grpc { return service }
@@ -93,7 +93,7 @@ final class ServiceSet: Sendable {
         return EventLoopFuture.reduce(into: CallCounters(), each, on: eventLoop) { $0.add($1) }
     }
 
-    /// Ends the gateways' streams and waits for their other calls, so long at most.
+    /// Ends the gateways' streams, and waits up to `limit` for their other calls to finish.
     func drainGateways(_ limit: Duration) async {
         let end = ContinuousClock.now + limit
         await onEachGateway { $0.drain() }
@@ -111,7 +111,7 @@ final class ServiceSet: Sendable {
         }
     }
 
-    /// The results of the loops that still run and have a gateway.
+    /// Runs `body` on each event loop that is still running and has a gateway, and returns the results.
     @discardableResult
     private func onEachGateway<R: Sendable>(_ body: @escaping @Sendable (Gateway) -> R) async -> [R] {
         var results: [R] = []

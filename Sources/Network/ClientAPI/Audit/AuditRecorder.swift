@@ -4,29 +4,30 @@ internal import MartletAuth
 package import MartletEtcdProto
 package import NIOCore
 
-/// Makes the lines of the audit log for one event loop: docs/operating/audit.md. It copies only the fields that it
-/// names, so no value, password or token reaches a line. Used on that loop only.
+/// Formats the audit log's lines for the calls of one event loop; see docs/operating/audit.md. The recorder copies only
+/// fields that it names explicitly, so no value, password or token reaches the log. Used on that loop only.
 package final class AuditRecorder {
-    /// Takes a line with its line feed, on any event loop. It must not block, or keep the array.
+    /// A callback that receives one line, with its line feed, on any event loop. It must not block or retain the array.
     package typealias Output = @Sendable ([UInt8]) -> Void
 
-    /// Bytes of a key or a name; the rest is cut.
+    /// The maximum number of bytes logged of a key or a name. The rest is cut off.
     package static let longestText: Int = 1024
-    /// Bytes of a line from which further keys are only counted.
+    /// The line length in bytes from which further keys are only counted, not listed.
     package static let longLine: Int = 64 << 10
-    /// Deeper transactions are not followed, and count as one omitted key.
+    /// The maximum nesting depth of transactions whose keys are listed. A deeper transaction counts as one omitted key.
     private static let deepestTxn: Int = 200
     private static let names: [[UInt8]] = Method.allCases.map { Array($0.name.utf8) }
 
     private let output: Output
     private var line: [UInt8] = []
     private var user: [UInt8] = []
-    /// The first bytes of `line`, up to the method, and what they say. Calls come in batches of one connection.
+    /// The length of the start of `line`, up to the method, and the values that it contains. The next line reuses this
+    /// start if the values match, which is common because calls arrive in batches from one connection.
     private var head: (count: Int, time: NIODeadline, address: ClientAddress?, user: [UInt8]) = (
         0, .distantPast, nil, []
     )
     private var time: [UInt8] = []
-    /// What the line has so far.
+    /// The number of keys listed in the current line.
     private var keys: Int = 0
     private var omitted: Int = 0
     private var hasChange: Bool = false
@@ -34,8 +35,8 @@ package final class AuditRecorder {
 
     package init(output: @escaping Output) { self.output = output }
 
-    /// Writes a line if the call is a change, a log-in, a refusal or an administrative one.
-    /// - Parameter response: in `bytes`; empty after an error.
+    /// Writes a line if the call is a write, a login or an administrative call, or if it was denied.
+    /// - Parameter response: the position of the encoded response in `bytes`. It is empty after an error.
     package func record(
         _ method: Method, of origin: CallOrigin, request message: [UInt8], response: Range<Int> = 0..<0,
         in bytes: [UInt8] = [], error: EtcdError?, at now: NIODeadline
@@ -61,7 +62,7 @@ package final class AuditRecorder {
         end(error)
     }
 
-    /// A request to an endpoint that is no method of etcd's API.
+    /// Writes a line for a denied request to an endpoint that is not a method of etcd's API.
     func record(refusal error: EtcdError, path: String, of origin: CallOrigin) {
         user.removeAll(keepingCapacity: true)
         origin.user.append(to: &user, limit: Self.longestText + 1)
@@ -117,7 +118,7 @@ package final class AuditRecorder {
         line.append(decimal: number)
     }
 
-    /// In hexadecimal, as the tools show it.
+    /// Appends an ID in hexadecimal, as the command-line tools show IDs. An ID of 0 is left out.
     private func append(_ label: StaticString, id: UInt64) {
         guard id != 0 else { return }
         line.append(literal: label)
@@ -130,7 +131,8 @@ package final class AuditRecorder {
 
     // MARK: Keys
 
-    /// - Parameter response: nil after an error.
+    /// Appends the `keys` list of a key-value request.
+    /// - Parameter response: the response, or nil if the call failed.
     private func appendKeys(_ method: Method, _ request: WireFields, _ response: WireFields?, withReads: Bool) {
         switch method {
         case .range, .rangeStream: append(.range, request, response, withReads: true)
@@ -158,13 +160,13 @@ package final class AuditRecorder {
             kind == .put
             ? #"{"op":"put","key":"# : kind == .delete ? #"{"op":"delete","key":"# : #"{"op":"get","key":"#
         append(label, request[1])
-        // The second field of a put is its value.
+        // Field 2 is the range end, except in a put, where it is the value and must not be logged.
         if kind != .put, case let end = request[2], !end.range.isEmpty { append(#","end":"#, end) }
         if kind == .delete, let response { append(#","deleted":"#, response.number(2)) }
         line.append(UInt8(ascii: "}"))
     }
 
-    /// The branch that was taken; both if that is not known.
+    /// Appends the keys of the transaction branch that was taken, or of both branches if there is no response.
     private func append(txn request: WireFields, _ response: WireFields?, withReads: Bool, depth: Int) {
         let taken: Int? = response.map { $0.number(2) != 0 ? 2 : 3 }
         for branch in 2...3 where taken ?? branch == branch {
@@ -222,8 +224,8 @@ package final class AuditRecorder {
 }
 
 extension Method {
-    /// Whether a call gets a line in the audit log even if it is not refused. There is no default, so that a new method
-    /// cannot be left out.
+    /// Whether a call gets a line in the audit log even if it is not denied. The switch has no default case, so that a
+    /// new method cannot be forgotten.
     var isAudited: Bool {
         switch self {
         case .range, .rangeStream, .watch, .status, .memberList, .leaseKeepAlive, .leaseTimeToLive, .leaseLeases,
@@ -240,7 +242,7 @@ extension Method {
 }
 
 extension EtcdError {
-    /// What the member answers a client that it does not know, or that lacks a right.
+    /// The errors with which the member denies a client that is not authenticated or lacks a permission.
     static let refusals: [EtcdError] = [
         .permissionDenied, .invalidAuthToken, .userEmpty, .userNotFound, .oldAuthRevision,
     ]

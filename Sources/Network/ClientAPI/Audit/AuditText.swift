@@ -1,6 +1,6 @@
 internal import Base
 
-// The pieces of a line of the audit log.
+// These helpers append literals, numbers and escaped strings to a line of the audit log.
 extension [UInt8] {
     mutating func append(literal: StaticString) {
         literal.withUTF8Buffer { append(contentsOf: $0) }
@@ -21,8 +21,8 @@ extension [UInt8] {
         }
     }
 
-    /// Appends any bytes as a JSON string whose text is safe on a terminal, too: what is not printable reads `\xNN`,
-    /// and a backslash is doubled.
+    /// Appends arbitrary bytes as a JSON string whose decoded text is also safe to show on a terminal. An unprintable
+    /// byte becomes `\xNN`, and a backslash is doubled.
     package mutating func append(escaping bytes: [UInt8], _ range: Range<Int>) {
         append(UInt8(ascii: "\""))
         var plain = range.lowerBound
@@ -51,7 +51,7 @@ extension [UInt8] {
         append(UInt8(ascii: "\""))
     }
 
-    /// The length of the character at the start, if it is UTF-8 and can be seen.
+    /// Returns the length in bytes of the first character, or nil if that is not valid UTF-8 or not printable.
     private static func printableLength(_ bytes: ArraySlice<UInt8>) -> Int? {
         let length: Int = (~bytes[bytes.startIndex]).leadingZeroBitCount
         guard let scalar = String(validating: bytes.prefix(length), as: UTF8.self)?.unicodeScalars.first else {

@@ -1,13 +1,13 @@
 internal import Base
 package import NIOCore
 
-/// Who has made a call, and from where.
+/// The user and the address that a call came from, for the audit log and the activity counters.
 package struct CallOrigin {
     package enum User {
         case none
         case name(String)
         case bytes([UInt8])
-        /// The holder of a simple token, whom only the member knows.
+        /// The user of a simple token. Only the member can resolve such a token to a name.
         case holder(TokenHolder)
 
         /// Appends the name, or its first `limit` bytes.
@@ -30,20 +30,23 @@ package struct CallOrigin {
     }
 }
 
-/// The user of a simple token. Used on one event loop only.
+/// A placeholder for the user of a simple token, whose name is filled in when the member reports it. Used on one event
+/// loop only.
 package final class TokenHolder {
-    /// Empty until the member has named it.
+    /// The user's name, which is empty until the member has reported it.
     var name: [UInt8] = []
-    /// When the member may be asked again; nil while it is being asked, and once it has named the user.
+    /// The earliest time to ask the member for the name again. It is nil while a lookup is in flight, and once the name
+    /// is known.
     var retry: NIODeadline? = .uptimeNanoseconds(0)
 }
 
-/// An IP address and a port, as a value without references: it outlasts its connection, and costs nothing to copy.
+/// A client's IP address and port. The value holds no references, so it can outlive its connection and is cheap to
+/// copy.
 package struct ClientAddress: Equatable {
     static let byteCount: Int = 18
     private static let mappedIPv4: UInt128 = 0xFFFF << 32
 
-    /// IPv6, into which IPv4 is mapped; 0 for a Unix socket.
+    /// The IPv6 address, or the IPv4 address mapped into IPv6. It is 0 for a Unix socket.
     private var host: UInt128 = 0
     private var port: UInt16 = 0
 
@@ -60,20 +63,20 @@ package struct ClientAddress: Equatable {
         }
     }
 
-    /// - Parameter bytes: begin with those of ``append(to:)``.
+    /// Decodes an address from the start of `bytes`, in the format of ``append(to:)``.
     init(bytes: [UInt8]) {
         port = UInt16(bytes[0]) << 8 | UInt16(bytes[1])
         host = bytes[2..<Self.byteCount].reduce(0) { $0 << 8 | UInt128($1) }
     }
 
-    /// The port in two bytes, then the host.
+    /// Appends the binary form of the address: the port in two bytes, then the host in 16.
     func append(to out: inout [UInt8]) {
         out.append(UInt8(port >> 8))
         out.append(UInt8(port & 0xFF))
         out.append(bigEndian: host)
     }
 
-    /// `127.0.0.1:40000`, `[::1]:40000` or `unix`; without a port that is 0.
+    /// The address as text, such as `127.0.0.1:40000`, `[::1]:40000` or `unix`. A port of 0 is left out.
     package var text: String {
         var out: [UInt8] = []
         appendText(to: &out)

@@ -5,26 +5,26 @@ internal import MartletMemberCore
 internal import MartletUsage
 internal import NIOCore
 
-/// What a service keeps about its callers: the counters of `martletctl top`, and the audit log.
+/// The state with which a ``CallService`` observes its callers: the counters for `martletctl top`, and the audit log.
 final class CallObservation {
-    /// Simple tokens whose users are remembered; then all are forgotten.
+    /// The maximum number of simple tokens whose users are cached. The cache is cleared when it is full.
     fileprivate static let tokenLimit: Int = 4096
-    /// Bytes. No member issues a longer simple token.
+    /// The maximum length in bytes of a simple token. No member issues a longer one.
     fileprivate static let longestToken: Int = 64
 
     let activity: ActivityCounters = ActivityCounters(start: .now(), seed: .random(in: 0 ... .max))
     let audit: AuditRecorder?
     let scans: ScanTurns = ScanTurns()
     fileprivate var holders: [String: TokenHolder] = [:]
-    /// Most calls have the token of the one before.
+    /// The token that was looked up last. It is cached because most calls carry the same token as the previous call.
     fileprivate var last: (token: String, holder: TokenHolder)?
 
     init(audit: AuditRecorder.Output?) { self.audit = audit.map(AuditRecorder.init) }
 }
 
 extension CallService {
-    /// The origin of a call that arrives. For an unknown simple token it adds a question to `requests`, which the
-    /// member answers before the call.
+    /// Returns the user and address of an arriving call. For an unknown simple token, this adds a lookup of the user's
+    /// name to `requests`, which the member answers before the call itself.
     func origin(_ credentials: CallCredentials, _ address: @autoclosure () -> SocketAddress?) -> CallOrigin {
         guard let observation else { return CallOrigin() }
         let user: CallOrigin.User =
@@ -52,7 +52,7 @@ extension CallService {
             observation.holders[token] = holder
         }
         observation.last = (token, holder)
-        // The counters can do without a name for a while; a line of the audit log cannot.
+        // The activity counters can do without the user's name until the retry time, but the audit log needs it now.
         guard let retry = holder.retry, observation.audit != nil || retry <= .now() else { return holder }
         let waiter: Waiter = .inner { response, bytes in
             holder.name = Array(bytes[response.range])
@@ -64,8 +64,9 @@ extension CallService {
         return holder
     }
 
-    /// The member has answered a call, or a part of it. Its client may be gone.
-    /// - Parameter isPart: with an audit log only reads have parts, and those get no line.
+    /// Counts and audits the member's response to a call, or one part of that response. The client may be gone by now.
+    /// - Parameter isPart: whether the response comes in parts, which are not audited. While the audit log is on, only
+    ///   reads have parts, and successful reads are not logged.
     func observe(_ call: Call, _ response: ResponseBatch.Response, _ bytes: [UInt8], _ now: NIODeadline, isPart: Bool) {
         count(call.method, of: call.origin, call.message, response.range.count, isLast: response.next == nil, now)
         if isPart { return }
@@ -74,7 +75,8 @@ extension CallService {
             error: response.error, at: now)
     }
 
-    /// A call has ended that was not one request to the member.
+    /// Counts and audits a finished call that did not map to one request to the member, such as a lock or an invalid
+    /// call.
     func observe(_ method: Method, of origin: CallOrigin, request: [UInt8], _ result: Result<[UInt8]?, any Error>) {
         let bytes: [UInt8] = (try? result.get()) ?? []
         let now = NIODeadline.now()
@@ -90,7 +92,8 @@ extension CallService {
             method, of: origin, request: request, response: bytes.indices, in: bytes, error: error, at: now)
     }
 
-    /// - Parameter isLast: false for a part of a response, which adds only its bytes.
+    /// Adds a call to the activity counters, if it is sampled.
+    /// - Parameter isLast: false for a part that is not the last of its response. Such a part adds only its bytes.
     private func count(
         _ method: Method, of origin: CallOrigin, _ request: [UInt8], _ responseBytes: Int, isLast: Bool,
         _ now: NIODeadline
@@ -106,13 +109,14 @@ extension CallService {
         activity.count(load, times: factor, of: origin, key: request.span.extracting(key), at: now)
     }
 
-    /// The member has refused a watch.
+    /// Counts and audits a watch that the member has refused.
     func observe(watchRefusal reason: String, of origin: CallOrigin) {
         let error: EtcdError = EtcdError.refusals.first { $0.textInGo == reason } ?? .permissionDenied
         observe(.watch, of: origin, request: [], .failure(error))
     }
 
-    /// The key of a request, and whether it asks for a change. A transaction has the key of its first operation.
+    /// Returns the position of a request's key, and whether the request is a write. For a transaction, the key is that
+    /// of its first operation.
     private static func subject(_ method: Method, _ message: [UInt8]) -> (key: Range<Int>, isWrite: Bool) {
         let request: WireFields = WireFields(message)
         switch method {
@@ -137,7 +141,8 @@ extension CallService {
 }
 
 extension ClientRequest.Body {
-    /// A change of keys as it goes into the log. An unusual encoding could hide its keys from a simple reader.
+    /// The canonical encoding of a write, as it goes into the raft log, or nil for other requests. The audit log reads
+    /// this form, because an unusual encoding could hide keys from its simple parser.
     var canonicalChange: [UInt8]? {
         switch self {
         case .put(let bytes), .deleteRange(let bytes), .txn(let bytes, .write): bytes

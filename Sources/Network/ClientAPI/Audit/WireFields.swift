@@ -1,7 +1,7 @@
 internal import MartletEtcdProto
 
-/// Looks up fields of a message that may be malformed: what cannot be read counts as absent. As in protobuf, the last
-/// occurrence of a field counts. Allocates nothing.
+/// Looks up the fields of an encoded protobuf message without allocating. The message may be malformed: a field that
+/// cannot be read counts as absent. As in protobuf, the last occurrence of a field wins.
 struct WireFields {
     let bytes: [UInt8]
     let range: Range<Int>
@@ -28,8 +28,8 @@ struct WireFields {
         return found
     }
 
-    /// The revision of a response. Its header comes first, is short, and has only numbers: the two long IDs are stepped
-    /// over, since decoding them took an eighth of the time of a line.
+    /// The revision in a response's header. The header is the first field, is short, and contains only varints. The
+    /// cluster and member IDs are skipped, because decoding them took an eighth of the time for an audit line.
     var headerRevision: UInt64 {
         guard range.count >= 2, bytes[range.lowerBound] == 0x0A else { return 0 }
         var index: Int = range.lowerBound + 2
@@ -56,7 +56,7 @@ struct WireFields {
         case put, delete, txn
     }
 
-    /// The choice of a `RequestOp` or a `ResponseOp`.
+    /// The field that is set in the `oneof` of a `RequestOp` or `ResponseOp`, or nil if none is set.
     var operation: (kind: Operation, message: WireFields)? {
         var cursor: WireCursor = WireCursor(range)
         var found: (kind: Operation, message: WireFields)?

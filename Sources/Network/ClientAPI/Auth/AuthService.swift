@@ -22,7 +22,7 @@ struct AuthService {
         while true {
             let account: Account
             do { account = try await check(request) } catch {
-                // Other failures, such as a timeout, say nothing about the credentials.
+                // Only wrong credentials are logged. Other failures, such as a timeout, say nothing about them.
                 if let reason = error as? EtcdError, reason == .authFailed || reason == .noPasswordUser {
                     logger.warning("invalid authentication was requested", metadata: ["user": "\(request.name)"])
                 }
@@ -39,14 +39,14 @@ struct AuthService {
                 response = try await Etcdserverpb_AuthenticateResponse(
                     serializedBytes: member.auth(.authenticate(command)))
             }
-            // The password may have been changed while it was checked.
+            // The password may have changed during the check, so start over if the auth revision has moved.
             let status = try await Etcdserverpb_AuthStatusResponse(serializedBytes: member.auth(.status))
             response.header = status.header
             if status.authRevision == account.revision { return try response.serializedBytes() }
         }
     }
 
-    /// - Returns: the account for which the password was right.
+    /// Returns the user's account if the request has the right password, and throws otherwise.
     private func check(_ request: Etcdserverpb_AuthenticateRequest) async throws -> Account {
         let account = try Account(await member.auth(.account(Array(request.name.utf8))))
         guard try await passwords.isRight(Array(request.password.utf8), account.password) else {
@@ -55,7 +55,8 @@ struct AuthService {
         return account
     }
 
-    /// The member removes the clear text before it proposes the request, unless its cluster needs that.
+    /// Hashes the password and adds the user. The member removes the clear text before it proposes the request, unless
+    /// its cluster needs the clear text.
     func addUser(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserAddRequest.self, message)
         if request.options.noPassword { request.password = "" }
@@ -63,7 +64,8 @@ struct AuthService {
         return try await member.auth(.change(.authUserAdd, request.serializedBytes()))
     }
 
-    /// As in etcd an empty password leaves the user without one, unless the client sends a hash.
+    /// Hashes and sets a user's new password. As in etcd, an empty password leaves the user without one, unless the
+    /// client sends a hash.
     func changePassword(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserChangePasswordRequest.self, message)
         if !request.password.isEmpty {
@@ -72,17 +74,17 @@ struct AuthService {
         return try await member.auth(.change(.authUserChangePassword, request.serializedBytes()))
     }
 
-    /// - Returns: bcrypt text in base64, as the log holds it.
+    /// Returns the bcrypt hash of a password in Base64, which is the form stored in the raft log.
     private func hash(_ password: String) async throws -> String {
-        // Only administrators may cause the cost of a hash.
+        // Hashing is expensive, so first check that the caller is an administrator.
         _ = try await member.auth(.administrator)
         return Data(try await passwords.hash(Array(password.utf8))).base64EncodedString()
     }
 }
 
-/// Reads the requests of `etcdserverpb.Auth`.
+/// Decodes the requests of `etcdserverpb.Auth` into operations for the member.
 enum AuthRequests {
-    /// The request to the member for a call that needs only one.
+    /// Returns the member's operation for an auth call that needs only one request to the member.
     static func operation(_ method: Method, _ message: [UInt8]) throws -> AuthOperation {
         switch method {
         case .authEnable: .change(.authEnable, try canonical(Etcdserverpb_AuthEnableRequest.self, message))
@@ -108,7 +110,7 @@ enum AuthRequests {
         }
     }
 
-    /// Without fields that etcd does not know, as it would log them.
+    /// Decodes a request and drops its unknown fields, so that the raft log gets the same fields as with etcd.
     static func decode<Request: Message>(_ type: Request.Type, _ message: [UInt8]) throws -> Request {
         var options = BinaryDecodingOptions()
         options.discardUnknownFields = true

@@ -1,8 +1,8 @@
 public import Platform
 
-/// How clients of a server log in, and how they authenticate afterwards.
+/// The configuration of how a server's clients log in, and how they authenticate afterwards.
 public struct Authentication: Sendable {
-    /// What a client gets when it logs in.
+    /// The kind of token that a client gets when it logs in.
     public enum Tokens: Sendable {
         /// Random text that the members of the cluster keep in memory.
         case simple
@@ -13,7 +13,8 @@ public struct Authentication: Sendable {
     public var tokens = Tokens.simple
     /// bcrypt's cost for new passwords: each step doubles the time.
     public var passwordCost = 10
-    /// Whether the common name in a client's certificate is its user. Then the listeners must demand certificates.
+    /// Whether the common name in a client's certificate names its user. If so, the listeners must require
+    /// certificates.
     public var takesCertificateNames = false
     let passwords: any Passwords
 

@@ -25,14 +25,15 @@ extension CallService where Connection == ServerConnection {
     package func connectionClosed(_ connection: ServerConnection) { certificateNames[connection.id] = nil }
 }
 
-/// The credentials of a call. A stream may outlast its signed token, so each of its requests asks anew.
+/// The credentials of a call, with the expiry of a signed token. A stream may outlive its token, so each request on the
+/// stream reads `current` again.
 package struct CallCredentials: Sendable {
     package private(set) var credentials: ClientCredentials
     private var expires: Date?
 
     package init(_ credentials: ClientCredentials = .none) { self.credentials = credentials }
 
-    /// - Returns: nil without a token in the metadata.
+    /// Takes the credentials from the token in a call's metadata. Returns nil if there is no token.
     init?(_ metadata: CallMetadata, _ tokens: Authentication.Tokens) {
         guard var text = metadata.token ?? metadata.authorization else { return nil }
         let scheme = "Bearer "
@@ -56,8 +57,8 @@ package struct CallCredentials: Sendable {
 }
 
 extension CallService {
-    /// The credentials of a call's client. A token takes precedence over a certificate, which names the gateway for
-    /// calls that came through one.
+    /// Returns the credentials of a call's client. A token takes precedence over a certificate. The certificate is
+    /// ignored for calls that came through a gateway, because it identifies the gateway and not the client.
     func credentials(
         _ parsed: ParsedMetadata, _ metadata: CallMetadata?, on connection: Connection
     ) -> CallCredentials {

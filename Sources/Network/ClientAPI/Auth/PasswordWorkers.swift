@@ -4,10 +4,11 @@ internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
-/// Hashes and checks passwords on its own threads: bcrypt takes tens of milliseconds by design. Half of the cores stay
-/// free for other work, however many clients log in at once. The calls that wait count as their clients' work.
+/// Hashes and checks passwords on a dedicated thread pool, because bcrypt takes tens of milliseconds by design. The
+/// pool leaves half of the cores free for other work, however many clients log in at once. Calls that wait for the pool
+/// count against their clients' limits on work in progress.
 final class PasswordWorkers: Sendable {
-    /// bcrypt ignores all further bytes.
+    /// The maximum length of a password in bytes. bcrypt would ignore any further bytes.
     private static let longestPassword = 72
     private static let saltBytes = 16
 
@@ -20,10 +21,10 @@ final class PasswordWorkers: Sendable {
         self.cost = cost
     }
 
-    /// To be called before the first password comes.
+    /// Starts the threads. This must be called before the first password is hashed or checked.
     func start() { threads.start() }
 
-    /// - Returns: bcrypt text, with a new salt.
+    /// Returns the bcrypt hash of a password, made with a new random salt.
     func hash(_ password: [UInt8]) async throws -> [UInt8] {
         guard password.count <= Self.longestPassword else {
             throw UnlistedError(.invalidArgument, "bcrypt: password length exceeds \(Self.longestPassword) bytes")
@@ -41,13 +42,13 @@ final class PasswordWorkers: Sendable {
         }
     }
 
-    /// Whether `stored`, a bcrypt text, is the hash of the password.
+    /// Returns whether `stored` is a bcrypt hash of `password`.
     func isRight(_ password: [UInt8], _ stored: [UInt8]) async throws -> Bool {
         try await threads.runIfActive { [passwords] in passwords.isRight(password, stored) }
     }
 
     func shutdown() async {
-        // Fails only when it has been shut down before.
+        // The shutdown fails only if the pool has already been shut down.
         try? await threads.shutdownGracefully()
     }
 }

@@ -2,14 +2,15 @@
 internal import FoundationEssentials
 @preconcurrency internal import _CryptoExtras
 
-/// A public key that also verifies RSASSA-PSS with a salt of any length (RFC 8017 section 9.1.2), as Go does. etcd 3.4
-/// signs tokens with the longest one, and swift-crypto takes only that of the digest. Nothing here is secret.
+/// An RSA public key that also verifies RSASSA-PSS signatures with a salt of any length (RFC 8017 section 9.1.2), as Go
+/// does. etcd 3.4 signs tokens with the longest possible salt, while swift-crypto accepts only a salt as long as the
+/// digest. The arithmetic here handles no secrets.
 struct RSAVerifier: Sendable {
     let key: _RSA.Signing.PublicKey
-    /// The least significant word first; empty if the library does not tell it.
+    /// The key's modulus, least significant word first. It is empty if swift-crypto cannot export the modulus.
     private let modulus: [UInt64]
     private let exponent: [UInt8]
-    /// For Montgomery's multiplication: −1/modulus mod 2^64, and R² mod modulus.
+    /// The constant −1/modulus mod 2^64 for Montgomery multiplication. `square` is the other constant, R² mod modulus.
     private var inverse: UInt64 = 1
     private var square: [UInt64] = []
 
@@ -55,12 +56,12 @@ struct RSAVerifier: Sendable {
         return salted.first == 1 && Function.hash(data: signed).elementsEqual(hash)
     }
 
-    /// Of a big-endian number.
+    /// Splits a big-endian number into 64-bit words, least significant word first.
     private static func words(_ bytes: [UInt8]) -> [UInt64] {
         stride(from: bytes.count, to: 0, by: -8).map { bytes[max(0, $0 - 8)..<$0].reduce(0) { $0 << 8 | UInt64($1) } }
     }
 
-    /// Nil for a number that is not below the modulus.
+    /// Raises `number` to the public exponent, modulo the modulus. Returns nil if `number` is not below the modulus.
     private func power(of number: [UInt64]) -> [UInt64]? {
         guard number.count == modulus.count, isBelowModulus(number) else { return nil }
         let one: [UInt64] = [1] + Array(repeating: 0, count: modulus.count - 1)
@@ -75,7 +76,7 @@ struct RSAVerifier: Sendable {
         return product(result, one)
     }
 
-    /// a·b/R mod modulus.
+    /// Returns the Montgomery product a·b/R mod modulus.
     private func product(_ a: [UInt64], _ b: [UInt64]) -> [UInt64] {
         let count: Int = modulus.count
         var sum: [UInt64] = Array(repeating: 0, count: 2 * count + 1)
@@ -96,7 +97,7 @@ struct RSAVerifier: Sendable {
         return reduced(Array(sum[count..<2 * count]), sum[2 * count])
     }
 
-    /// Of a number below twice the modulus, whose highest word is `top`.
+    /// Reduces a number that is below twice the modulus. `top` is the number's extra, most significant word.
     private func reduced(_ number: [UInt64], _ top: UInt64) -> [UInt64] {
         guard top > 0 || !isBelowModulus(number) else { return number }
         var borrow: Int128 = 0

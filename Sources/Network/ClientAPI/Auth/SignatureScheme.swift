@@ -1,4 +1,4 @@
-// Its types are `Sendable` from version 4 on.
+// swift-crypto's types are `Sendable` only from version 4 on.
 @preconcurrency internal import Crypto
 internal import FoundationEssentials
 internal import MartletTLS
@@ -15,13 +15,14 @@ public struct SignatureSetupError: Error, CustomStringConvertible {
 /// A method of signing JSON Web Tokens (RFC 7518 and 8037), with its key.
 struct SignatureScheme: Sendable {
     let name: String
-    /// Throws without a private key.
+    /// Signs a message, or throws if no private key is configured.
     let sign: @Sendable (_ message: Data) throws -> Data
     let isValid: @Sendable (_ signature: Data, _ message: Data) -> Bool
 
+    /// Creates the scheme for the signing method `name`, such as `RS256`.
     /// - Parameters:
-    ///   - privateKey: PEM; for the `HS` methods the secret itself.
-    ///   - publicKey: PEM; for RSA and ECDSA also a certificate.
+    ///   - privateKey: the key in PEM, or the shared secret for the `HS` methods.
+    ///   - publicKey: the key in PEM. For RSA and ECDSA it may also be a certificate.
     static func make(
         _ name: String, privateKey: Data?, publicKey: Data?
     ) throws(SignatureSetupError) -> SignatureScheme {
@@ -83,7 +84,7 @@ struct SignatureScheme: Sendable {
         _: Function.Type, isPSS: Bool, _ keys: Keys
     ) throws(SignatureSetupError) -> SignatureScheme {
         let padding: _RSA.Signing.Padding = isPSS ? .PSS : .insecurePKCS1v1_5
-        // Keys from 1,024 bits on, as in Go.
+        // The "unsafe" initializers accept keys of 1,024 bits and more, as Go does.
         return try keys.scheme(
             { try _RSA.Signing.PrivateKey(unsafePEMRepresentation: $0) }, { RSAVerifier($0.publicKey) },
             { RSAVerifier(try _RSA.Signing.PublicKey(unsafePEMRepresentation: $0)) }, \.key.derRepresentation,
@@ -96,13 +97,13 @@ struct SignatureScheme: Sendable {
     }
 }
 
-/// The files that `--auth-token` names.
+/// The signing method and the contents of the key files that `--auth-token` names.
 private struct Keys {
     var name: String
     var secret: Data?
     var publicKey: Data?
 
-    /// Builds a scheme from two keys.
+    /// Builds a scheme from the private key, the public key or both. If both are given, they must match.
     func scheme<Private: Sendable, Public: Sendable>(
         _ readPrivate: (String) throws -> Private, _ derive: (Private) -> Public,
         _ readPublic: (String) throws -> Public,
@@ -127,7 +128,7 @@ private struct Keys {
             isValid: { (try? isValid(key, $0, $1)) ?? false })
     }
 
-    /// Extracts the key from a certificate, as Go's library for tokens does.
+    /// Returns the public key of a PEM certificate, as Go's JWT library does. Any other PEM text is returned unchanged.
     private static func publicKey(of pem: String) throws -> String {
         try pem.contains("-----BEGIN CERTIFICATE-----") ? CertificateKey.pem(of: pem) : pem
     }
@@ -143,7 +144,7 @@ private struct Keys {
     }
 }
 
-/// Ed25519 keys in PEM: the DER structures of RFC 8410 are a fixed prefix and the key's 32 bytes.
+/// Reads Ed25519 keys from PEM. Their DER structures (RFC 8410) are a fixed prefix followed by the key's 32 bytes.
 private enum Ed25519PEM {
     private static let privatePrefix: [UInt8] = [
         0x30, 0x2E, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2B, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,

@@ -2,25 +2,28 @@
 public import FoundationEssentials
 package import MartletAuth
 
-/// JSON Web Tokens (RFC 7519) as etcd makes them: the claims are `username`, `revision` (of users and roles) and `exp`.
+/// Signs and verifies JSON Web Tokens (RFC 7519) in etcd's format. The claims are `username`, `revision` (the auth
+/// revision) and `exp`.
 ///
-/// A further claim, which etcd ignores, binds a token to its user's password. It is the stored hash, encrypted with a
-/// key that is derived from the private key, so it tells the token's holder nothing.
+/// A further claim, which etcd ignores, binds a token to its user's password. That claim is the stored password hash,
+/// encrypted with a key derived from the private key, so it reveals nothing to the token's holder.
 public struct SignedTokens: Sendable {
-    /// What a valid token says.
+    /// The claims of a verified token.
     package struct Content: Sendable {
         package var identity: ClientIdentity
         package var expires: Date
-        /// The stored password at the login; nil if the token has no such claim, or the key for it is missing here.
+        /// The user's password hash at the time of the login. It is nil if the token has no such claim, or if this
+        /// member lacks the key to decrypt the claim.
         package var password: [UInt8]?
     }
 
-    /// What Go makes of a revision that is no `uint64`. No store reaches it.
+    /// The value that Go produces for a `revision` claim that does not fit a `uint64`. No store reaches this revision.
     private static let farRevision: UInt64 = 1 << 63
 
     private let scheme: SignatureScheme
     private let timeToLive: TimeInterval
-    /// Nil without a private key. It is kept as bytes, because `SymmetricKey` is not `Sendable` on every platform.
+    /// The key that encrypts the password claim, or nil without a private key. It is kept as bytes, because
+    /// `SymmetricKey` is not `Sendable` on every platform.
     private let bindingKey: Data?
 
     private struct Header: Codable {
@@ -32,15 +35,16 @@ public struct SignedTokens: Sendable {
         var username: String
         var revision: Double
         var exp: Double?
-        /// Not before this time.
+        /// The "not before" claim: the token is invalid before this time.
         var nbf: Double?
         var martletBinding: String?
     }
 
     /// - Parameters:
-    ///   - method: `RS256`, `PS384`, `ES512`, `HS256`, `EdDSA`, ….
-    ///   - privateKey: PEM, or the secret of the `HS` methods. Without it tokens are verified, but none is made.
-    ///   - publicKey: PEM; follows from the private key.
+    ///   - method: the signing method, such as `RS256`, `PS384`, `ES512`, `HS256` or `EdDSA`.
+    ///   - privateKey: the key in PEM, or the secret of the `HS` methods. Without a private key, tokens can be verified
+    ///     but not issued.
+    ///   - publicKey: the key in PEM. If it is nil, it is derived from the private key.
     public init(
         method: String, privateKey: Data?, publicKey: Data?, timeToLive: Duration
     ) throws(SignatureSetupError) {
@@ -52,8 +56,9 @@ public struct SignedTokens: Sendable {
         }
     }
 
-    /// - Parameter password: the user's stored password, to which the token is bound.
-    /// - Throws: when there is no private key.
+    /// Issues a token for a user.
+    /// - Parameter password: the user's stored password hash, to which the token is bound.
+    /// - Throws: if there is no private key.
     package func sign(user: String, revision: UInt64, password: [UInt8], now: Date = Date()) throws -> String {
         let expires = (now.timeIntervalSince1970 + timeToLive).rounded(.down)
         var claims = Claims(username: user, revision: Double(revision), exp: expires)
@@ -67,7 +72,7 @@ public struct SignedTokens: Sendable {
         return text + "." + Self.base64URL(try scheme.sign(Data(text.utf8)))
     }
 
-    /// - Returns: nil when the token is malformed, badly signed or expired.
+    /// Returns the claims of a token, or nil if the token is malformed, badly signed or expired.
     package func verify(_ token: String, now: Date = Date()) -> Content? {
         let parts = token.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3, let header = Self.decode(Header.self, parts[0]), header.alg == scheme.name,
@@ -77,7 +82,7 @@ public struct SignedTokens: Sendable {
         let expires = claims.exp.map { Date(timeIntervalSince1970: $0) } ?? .distantFuture
         let begins = claims.nbf.map { Date(timeIntervalSince1970: $0) } ?? .distantPast
         guard begins <= now, now < expires else { return nil }
-        // Issuers that cannot know the revision write the largest number that they have, or -1.
+        // External token issuers cannot know the auth revision, so they write their largest number, or -1.
         let revision: UInt64 = UInt64(exactly: claims.revision.rounded(.towardZero)) ?? Self.farRevision
         return Content(
             identity: ClientIdentity(user: Array(claims.username.utf8), revision: revision), expires: expires,

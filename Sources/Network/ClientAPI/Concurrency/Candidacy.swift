@@ -3,26 +3,26 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// One call's place in the queue for a lock or an election: a key below the name, bound to a lease. The key with the
-/// smallest create revision holds the lock or leads.
+/// One call's place in the queue for a lock or an election. The place is a key under the lock's or election's name,
+/// attached to a lease. The key with the smallest create revision holds the lock or leads.
 ///
-/// All calls with one lease share one key. A client may give a call up and repeat it at any member, and the steps of
-/// the two calls can then be applied in any order. Three rules keep the first from harming the second:
+/// All calls with the same lease share one key. A client may abandon a call and retry it at any member, and the steps
+/// of the two calls can then be applied in any order. Three rules keep the first call from harming the second:
 ///
 /// 1. Every call writes the key when it enters, so the key's mod revision shows which call came last.
 /// 2. A call that ends without its turn deletes the key only if no other call can hold it: see `deleteKey(of:)`.
 /// 3. A call whose key has been deleted enters again, which fails if the lease has ended.
 struct Candidacy: Sendable {
-    /// The result of a call that has its turn.
+    /// The result of a call that has acquired the lock or won the election.
     struct Turn {
         let createRevision: Int64
-        /// The header of the response to the entry into the queue.
+        /// The header of the response to the transaction that put the key into the queue.
         let entered: Etcdserverpb_ResponseHeader
-        /// The header of the response that showed the key to be the first.
+        /// The header of the response that showed the key to be first in the queue.
         let confirmed: Etcdserverpb_ResponseHeader
     }
 
-    /// What this call has done to the key.
+    /// The revisions at which the queue key was created, and last written by this call.
     private struct Entry {
         let createRevision: Int64
         /// The revision of this call's last write.
@@ -30,41 +30,41 @@ struct Candidacy: Sendable {
         let header: Etcdserverpb_ResponseHeader
     }
 
-    /// What the call has found out in its last step.
+    /// The call's position in the queue, as found by its last step.
     private enum Standing {
-        /// The key exists, and the queue has not been read.
+        /// The call's key exists, but the queue has not been read yet.
         case entered
-        /// The key has the value of an earlier call, as of this mod revision.
+        /// The key still has the value of an earlier call, as of the given mod revision.
         case hasOtherValue(modRevision: Int64)
-        /// The key of the nearest older candidate, which existed at that revision of the store.
+        /// The call waits behind the given key, the nearest older candidate, which existed at the given revision.
         case behind(Data, at: Int64)
         case first(Etcdserverpb_ResponseHeader)
         case deleted
     }
 
-    /// TTL in seconds of a lease that is created for a client without one.
+    /// The TTL in seconds of the lease that is granted for a client that passes none.
     static let leaseSeconds: Int64 = 60
     private static let expired: UnlistedError = UnlistedError(.aborted, "mutex: session is expired")
 
     private let member: LocalMember
-    /// The name and a slash, which all keys of the queue begin with.
+    /// The lock's or election's name followed by a slash. All keys of the queue begin with this prefix.
     private let prefix: Data
-    /// A candidate's value in an election; nil for a lock.
+    /// The candidate's value in an election, or nil for a lock.
     private let value: Data?
     let lease: Int64
     let key: Data
 
-    /// - Parameter lease: 0 for a new one, which is not renewed.
+    /// - Parameter lease: the client's lease, or 0 to grant a new lease, which is not renewed.
     init(_ name: Data, value: Data?, lease: Int64, _ member: LocalMember) async throws {
         self.member = try await member.authenticatedOnce()
         self.value = value
         prefix = name + Data("/".utf8)
         self.lease = lease != 0 ? lease : try await self.member.grantLease(seconds: Self.leaseSeconds)
-        // With its sign, as Go prints it: members of both programs have to find the same key.
+        // The lease ID is formatted with its sign, as Go does, so that etcd and Martlet members use the same key.
         key = prefix + Data(String(self.lease, radix: 16).utf8)
     }
 
-    /// The first key behind all that begin with `prefix`, which ends in a slash.
+    /// Returns the range end that covers all keys with `prefix`, which must end in a slash.
     static func end(of prefix: Data) -> Data { prefix.dropLast() + Data([UInt8(ascii: "/") + 1]) }
 
     // MARK: Waiting
@@ -95,17 +95,17 @@ struct Candidacy: Sendable {
         }
     }
 
-    /// The client's error for a step that fails after the call has entered the queue.
+    /// Returns the error to report for a step that failed after the call entered the queue.
     private static func failure(afterEntry error: any Error) -> any Error {
         switch error as? EtcdError {
         case .leaseNotFound?: expired
-        // These would tell the client that its whole call has had no effect.
+        // These errors would wrongly tell the client that its whole call had no effect.
         case .tooManyRequests?, .retryElsewhere?: EtcdError.timeout
         default: error
         }
     }
 
-    /// Creates the key, or writes the one that the lease has already, without changing its value.
+    /// Enters the queue by creating the key. If the lease already has a key, this rewrites it with the same value.
     private func enter() async throws -> (Entry, Standing) {
         var rewrite: Etcdserverpb_RequestOp = .put(key, Data(), lease: lease)
         rewrite.requestPut.ignoreValue = true
@@ -124,7 +124,7 @@ struct Candidacy: Sendable {
         return (entry, Self.standing(behind: response.firstKey, response.header))
     }
 
-    /// Reads the key and its predecessor at one revision.
+    /// Reads the call's key and its predecessor in the queue at one revision.
     private func readQueue(_ entry: Entry) async throws -> Standing {
         let response: Etcdserverpb_TxnResponse = try await member.txn(
             .with {
@@ -134,7 +134,7 @@ struct Candidacy: Sendable {
         return response.succeeded ? Self.standing(behind: response.firstKey, response.header) : .deleted
     }
 
-    /// Gives the key this call's value. The compare keeps a write that is delayed from undoing a later call's value.
+    /// Sets the key to this call's value. The compare keeps a delayed write from overwriting a later call's value.
     private func proclaim(_ entry: inout Entry, ifModifiedAt modRevision: Int64) async throws -> Standing {
         let response: Etcdserverpb_TxnResponse = try await member.txn(
             .with {
@@ -150,7 +150,7 @@ struct Candidacy: Sendable {
         return hasWantedValue(own) ? .entered : .hasOtherValue(modRevision: own.modRevision)
     }
 
-    /// Returns when the key has been deleted, or may have been.
+    /// Waits until `key` is deleted. It also returns if the watch ends, so the caller must read the queue again.
     private func awaitDeletion(of key: Data, from revision: Int64) async throws {
         for try await response in member.watch(key, to: Data(), from: revision)
         where response.events.contains(where: { $0.type == .delete }) {
@@ -166,7 +166,7 @@ struct Candidacy: Sendable {
         predecessor.map { .behind($0.key, at: header.revision) } ?? .first(header)
     }
 
-    /// Reads the key of the queue that was created last, or last before a revision.
+    /// Returns an operation that reads the queue's newest key, or the newest key created before `revision`.
     private func newestKey(before revision: Int64? = nil) -> Etcdserverpb_RequestOp {
         .with {
             $0.requestRange = .with {
@@ -183,24 +183,25 @@ struct Candidacy: Sendable {
 
     // MARK: Leaving
 
-    /// Leaves the queue. If the cluster takes no change now, further attempts follow after the call has ended: the key
-    /// would block all candidates behind it for as long as its lease is renewed.
+    /// Leaves the queue. If the cluster cannot accept writes now, the deletion is retried in the background after the
+    /// call has ended. Otherwise the key would block all later candidates for as long as its lease is renewed.
     private func withdraw(_ entry: Entry) async {
         @Sendable func attempt() async -> Bool {
             do { try await deleteKey(of: entry) } catch let error as EtcdError where error.mayPassAtThisMember {
                 return false
             } catch {
-                // The member stops, or no further attempt would fare better.
+                // Give up: the member is stopping, or a retry would fail in the same way.
             }
             return true
         }
         if await !attempt() { member.keepTrying(attempt) }
     }
 
-    /// Deletes the key if this call wrote it last, and if no other call can have been told that it is the first. That
-    /// holds if this call has created the key, or while a predecessor exists.
+    /// Deletes the key if this call wrote it last, and if no other call can have been told that the key is first in the
+    /// queue. The second condition holds if this call created the key, or while a predecessor exists.
     ///
-    /// It acts as root, as the expiry of a lease does, because the call may have ended for its user's lack of rights.
+    /// The deletion runs as root, like the expiry of a lease, because the call may have ended when its user lost a
+    /// permission.
     private func deleteKey(of entry: Entry) async throws {
         let root: LocalMember = member.asRoot
         while true {
@@ -216,7 +217,7 @@ struct Candidacy: Sendable {
                     $0.success = [.delete(key)]
                     $0.failure = [.get(key)]
                 })
-            // If the key is unchanged, that predecessor has gone, and there may be another.
+            // If the key is unchanged, the compare failed because the predecessor is gone. Look for another one.
             if response.succeeded || response.firstKey?.modRevision != entry.modRevision { return }
         }
     }
@@ -232,7 +233,7 @@ extension EtcdError {
 }
 
 extension Etcdserverpb_TxnResponse {
-    /// The first result of the range with which the executed branch begins.
+    /// The first key returned by the range that begins the executed branch.
     fileprivate var firstKey: Mvccpb_KeyValue? { responses.first?.responseRange.kvs.first }
 }
 

@@ -7,15 +7,17 @@ internal import NIOCore
 internal import Platform
 internal import SwiftProtobuf
 
-/// The locks, elections, and calls with passwords of one event loop. Each is a task that makes other calls of that
-/// loop's service. Used on that loop only.
+/// Runs the composed calls of one event loop: locks, elections, and auth calls with passwords. Each call is a task that
+/// makes other calls through that loop's service. Used on that loop only.
 final class ComposedCalls<Connection: CallConnection> {
     private unowned let service: CallService<Connection>
     private let eventLoop: any EventLoop
     private var tasks: [CallKey: Task<Void, Never>] = [:]
-    /// The calls whose clients require a leader, until their first request: etcd checks that once, on arrival.
+    /// The calls that require a leader and have not made their first request yet. Only that request checks for a
+    /// leader, because etcd checks once, on arrival.
     private var awaitingLeader: Set<CallKey> = []
-    /// The clean-ups that have outlasted their calls, by number. Each is that of a key which this member has written.
+    /// The background tasks that retry deleting a lock or election key after its call has ended, by number. Each task
+    /// belongs to a key that was written through this member.
     private var cleanUps: [UInt64: Task<Void, Never>] = [:]
     private var lastCleanUp: UInt64 = 0
 
@@ -28,8 +30,8 @@ final class ComposedCalls<Connection: CallConnection> {
 
     func cancelAll() { for task in runningTasks { task.cancel() } }
 
-    /// The client has ended the call.
-    /// - Returns: false when the call is of another kind.
+    /// Cancels the task of a call that the client has cancelled.
+    /// - Returns: false if `key` does not name a composed call.
     func cancelled(_ key: CallKey) -> Bool {
         guard let task = tasks[key] else { return false }
         task.cancel()
@@ -45,7 +47,7 @@ final class ComposedCalls<Connection: CallConnection> {
         let bound = NIOLoopBound((service: service, connection: connection, origin: origin), eventLoop: eventLoop)
         let eventLoop = eventLoop
         let message = call.message
-        // A client may send an expired token along with its login.
+        // A login ignores the call's credentials, because a client may send an expired token along with it.
         let member = localMember(
             method == .authenticate ? CallCredentials() : credentials, for: key, of: connection.client(of: call.stream))
         if call.metadata?.requiresLeader ?? false { awaitingLeader.insert(key) }
@@ -90,7 +92,7 @@ final class ComposedCalls<Connection: CallConnection> {
         service.cancellable[key] = nil
         let isLeaderUnchecked: Bool = awaitingLeader.remove(key) != nil
         guard tasks.removeValue(forKey: key)?.isCancelled == false else {
-            // Cancelled by the client, whose stream ignores this, or by the shutdown.
+            // The task was cancelled by the shutdown, or by the client, whose closed stream ignores this error.
             connection.fail(key.stream, code: EtcdError.stopped.code.rawValue, message: EtcdError.stopped.message)
             connection.flush()
             return service.counters.finish(method, .cancelled, after: time)
@@ -109,12 +111,12 @@ final class ComposedCalls<Connection: CallConnection> {
             }
             let code: GRPCCode =
                 switch error {
-                // etcd sends these before the service sees the call.
+                // These errors keep their codes, because etcd sends them before the service sees the call.
                 case let error as EtcdError
                 where [.malformedRequest, .notSupportedForLearner, .noLeader].contains(error):
                     error.code
                 case let error as EtcdError where error == .accessChanged: error.code
-                // Like an `UnlistedError`, but thrown by the store of users.
+                // Treat this error like an `UnlistedError`. It is an `EtcdError` because the auth store throws it.
                 case let error as EtcdError where throughGateway && error == .noPasswordUser: .invalidArgument
                 case let error as EtcdError where method.keepsErrorCodes || throughGateway: error.code
                 case let error as UnlistedError where throughGateway: error.code
@@ -146,7 +148,7 @@ final class ComposedCalls<Connection: CallConnection> {
             watch: { key, rangeEnd, revision, credentials in
                 let range = KeyRange(key: Array(key), rangeEnd: Array(rangeEnd))
                 let (events, continuation) = LocalMember.Events.makeStream()
-                // 0 when its reader has ended before the watch began.
+                // The box holds the watch's ID, or 0 if the stream's reader finished before the watch was opened.
                 let local = NIOLoopBoundBox<UInt64?>.makeEmptyBox(eventLoop: eventLoop)
                 continuation.onTermination = { _ in
                     eventLoop.execute {
@@ -175,7 +177,8 @@ final class ComposedCalls<Connection: CallConnection> {
         }
     }
 
-    /// Submits one request of an internal service, which is checked like a client's: its keys come from clients, too.
+    /// Submits one request of a composed call. The request is validated like a client's, because its keys come from a
+    /// client too.
     private func submit(
         for call: CallKey, of client: UInt32, _ credentials: CallCredentials,
         _ body: (CallService<Connection>) throws(EtcdError) -> ClientRequest.Body
@@ -202,12 +205,13 @@ final class ComposedCalls<Connection: CallConnection> {
 }
 
 extension Method {
-    /// Whether the call may last until its own client makes another one, which must not wait behind it.
+    /// Whether the call may block until its own client makes another call. Such a call must not count against the
+    /// client's limit on calls in progress, or the other call could wait behind it.
     fileprivate var waitsForOtherCalls: Bool { self == .lock || self == .campaign || self == .observe }
 }
 
 private enum ComposedMethods {
-    /// - Returns: the response; nil for a streamed one that has ended.
+    /// Runs a composed call. Returns the encoded response, or nil when a streamed response has ended.
     static func respond(
         to method: Method, _ message: [UInt8], from member: LocalMember, auth: AuthService,
         send: @escaping @Sendable ([UInt8]) async -> Void

@@ -2,7 +2,7 @@ internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// `v3electionpb.Election`, made of transactions, ranges and watches.
+/// Implements `v3electionpb.Election` with transactions, ranges and watches.
 package struct ElectionService: Sendable {
     private static let notLeader = UnlistedError(.failedPrecondition, "election: not leader")
     private static let noLeader = UnlistedError(.notFound, "election: no leader")
@@ -12,13 +12,14 @@ package struct ElectionService: Sendable {
 
     package init(member: LocalMember) { self.member = member }
 
-    /// Responds when the client leads. A call that ends earlier withdraws its candidacy.
+    /// Waits until the client is the election's leader, and then responds. A call that ends earlier withdraws its
+    /// candidacy.
     package func campaign(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3electionpb_CampaignRequest(serializedBytes: message)
         let candidacy = try await Candidacy(request.name, value: request.value, lease: request.lease, member)
         let turn: Candidacy.Turn = try await candidacy.awaitTurn()
         return try V3electionpb_CampaignResponse.with {
-            // As in etcd, the header is that of the entry into the queue, not of the election.
+            // As in etcd, the header is from when the candidate entered the queue, not from when it won.
             $0.header = turn.entered
             $0.leader = .with {
                 $0.name = request.name
@@ -41,7 +42,7 @@ package struct ElectionService: Sendable {
         return try V3electionpb_ProclaimResponse.with { $0.header = response.header }.serializedBytes()
     }
 
-    /// Resigns leadership; without effect for a client that does not lead.
+    /// Gives up the election's leadership. The call has no effect if the client is not the leader.
     func resign(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3electionpb_ResignRequest(serializedBytes: message)
         guard request.hasLeader else { throw Self.missingLeader }
@@ -83,7 +84,7 @@ package struct ElectionService: Sendable {
     private func observe(below prefix: Data, _ send: @Sendable ([UInt8]) async -> Void) async throws {
         var sent: Mvccpb_KeyValue?
         func sendLeader(_ leader: Mvccpb_KeyValue, _ header: Etcdserverpb_ResponseHeader) async throws {
-            // A repeated campaign writes the leader's key without changing it.
+            // A retried campaign rewrites the leader's key without changing it, so skip such duplicates.
             if let sent,
                 (sent.key, sent.createRevision, sent.value) == (leader.key, leader.createRevision, leader.value)
             {

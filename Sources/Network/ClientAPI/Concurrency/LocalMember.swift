@@ -11,14 +11,14 @@ package struct LocalMember: Sendable {
     package typealias Call = @Sendable (Method, [UInt8], CallCredentials) async throws -> [UInt8]
     package typealias AuthCall = @Sendable (AuthOperation, CallCredentials) async throws -> [UInt8]
     package typealias Watch = @Sendable (_ key: Data, _ rangeEnd: Data, _ revision: Int64, CallCredentials) -> Events
-    /// Returns true when no further attempt is to be made.
+    /// One attempt at a background operation. It returns true when no retry is needed.
     package typealias Attempt = @Sendable () async -> Bool
 
     private var credentials: CallCredentials
     private let submit: Call
     private let submitAuth: AuthCall
     private let openWatch: Watch
-    /// Repeats an attempt in the background, with pauses, until it returns true or the server stops.
+    /// Retries an attempt in the background, with backoff, until it returns true or the server stops.
     let keepTrying: @Sendable (@escaping Attempt) -> Void
 
     package init(
@@ -32,16 +32,16 @@ package struct LocalMember: Sendable {
         self.keepTrying = keepTrying
     }
 
-    /// For a call that may outlast its token. The token is checked now, and all later requests have the rights that its
-    /// user has at their time.
+    /// Returns a copy for a call that may outlive its token. The token is checked once, now. Each later request has the
+    /// permissions that the token's user has at the time of that request.
     func authenticatedOnce() async throws -> LocalMember {
         guard credentials.credentials.isToken else { return self }
         let identity: ClientIdentity = try ClientIdentity(encoded: await auth(.identity))
-        // While authentication is off, the token has not been checked.
+        // While authentication is off, the token has not been checked, so keep sending the token itself.
         return identity == .anonymous ? self : acting(as: .authenticated(identity))
     }
 
-    /// For the clean-up after a call, which must not depend on its user's rights.
+    /// A copy that acts as root, for the cleanup after a call, which must not depend on the user's permissions.
     var asRoot: LocalMember { acting(as: .root) }
 
     private func acting(as credentials: ClientCredentials) -> LocalMember {
@@ -58,8 +58,8 @@ package struct LocalMember: Sendable {
     /// Submits a request about users and roles.
     func auth(_ operation: AuthOperation) async throws -> [UInt8] { try await submitAuth(operation, credentials) }
 
-    /// Watches keys from a revision on, until the task that reads the stream ends or is cancelled, or a compaction has
-    /// removed changes that the watch needs: the stream ends then, and its reader has to look at the keys again.
+    /// Watches keys from `revision` on, until the task that reads the stream ends or is cancelled. The stream also ends
+    /// if a compaction has removed events that the watch needs, and the caller must then read the keys again.
     func watch(_ key: Data, to rangeEnd: Data, from revision: Int64) -> Events {
         openWatch(key, rangeEnd, revision, credentials)
     }

@@ -2,13 +2,13 @@ internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// `v3lockpb.Lock`, made of transactions, ranges and watches.
+/// Implements `v3lockpb.Lock` with transactions, ranges and watches.
 package struct LockService: Sendable {
     private let member: LocalMember
 
     package init(member: LocalMember) { self.member = member }
 
-    /// Responds when the client holds the lock; until then the call waits. A call that ends earlier leaves the queue.
+    /// Waits until the client holds the lock, and then responds. A call that ends earlier leaves the lock's queue.
     package func lock(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try V3lockpb_LockRequest(serializedBytes: message)
         let candidacy = try await Candidacy(request.name, value: nil, lease: request.lease, member)

@@ -8,20 +8,22 @@ internal import MartletUsage
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// What the console shows of a cluster. A caller who may ask for `Status` and the members gets all of it. Others get
-/// only what `/metrics` tells everybody, since nobody can log in without a quorum.
+/// Builds the cluster overview that the web console shows. A caller who may call `Status` and list the members gets all
+/// of it. Other callers get only what `/metrics` already makes public. They are not refused, because no user can log in
+/// while the cluster has no quorum.
 struct ClusterOverview {
     static let path: String = "/martlet/v1/cluster"
-    /// A member that has not caught up holds the question for the caller's rights, and that is worth showing.
+    /// How long to wait for the check of the caller's permissions. A member that has not caught up holds that check
+    /// back, and the console should show this state rather than wait.
     private static let authorizationTimeout: TimeAmount = .milliseconds(500)
 
     private let member: MemberStatistics
     private let calls: CallCounters
     private let servesClients: Bool
-    /// Why the caller gets only the public part.
+    /// The reason why the caller gets only the public part of the overview, or nil if the caller gets everything.
     private let refusal: EtcdError?
     private var reports: [MemberID: JSON] = [:]
-    /// Set only if the caller may read its keys.
+    /// The prefix that is filling a nearly full store. It is set only if the caller may read the keys under it.
     private var filling: ReserveStatistics.Prefix?
 
     static func make(
@@ -39,7 +41,7 @@ struct ClusterOverview {
             } else {
                 reports.succeed([:])
             }
-            // The service cannot be entered while it passes on responses.
+            // Continue in a new task, because the service is not reentrant while it delivers responses.
             service.eventLoop.assumeIsolated().execute {
                 let parts = service.statistics().and(service.callCounters()).and(reports.futureResult)
                 parts.assumeIsolated().whenComplete { result in
@@ -123,8 +125,8 @@ struct ClusterOverview {
 }
 
 extension CallService {
-    /// Asks whether a client may read all keys with a prefix. A transaction checks the steps of both branches, and
-    /// reads nothing for the one that is not taken.
+    /// Checks whether a client may read all keys with a prefix, without reading them. The range goes into the branch of
+    /// a transaction that is not taken, because permissions are checked for both branches.
     fileprivate func checkRead(
         ofPrefix prefix: [UInt8], for credentials: CallCredentials, within timeout: TimeAmount,
         _ receive: @escaping (Bool) -> Void
@@ -136,7 +138,7 @@ extension CallService {
         }
         let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
         guard let bytes: [UInt8] = try? txn.serializedBytes() else { return receive(false) }
-        // The service cannot be entered while it passes on responses.
+        // Submit in a new task, because the service is not reentrant while it delivers responses.
         eventLoop.assumeIsolated().execute {
             self.ask(.txn(bytes, .serializableRead), for: credentials, within: timeout) { answer, _ in
                 receive(answer.error == nil)

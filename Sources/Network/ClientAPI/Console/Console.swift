@@ -1,9 +1,11 @@
 package import Base
 internal import NIOHTTP1
 
-/// The web console's files at `/console/`, and what it needs beyond the member: docs/operating/console.md.
+/// Serves the web console's static files at `/console/`, and holds the callback with which the console gets reports
+/// from the other members. See docs/operating/console.md.
 package struct Console: Sendable {
-    /// Calls back, on any thread, with the reports of the other members that answer.
+    /// A function that fetches the other members' reports. It calls its argument, on any thread, with the reports of
+    /// the members that answered.
     package typealias Survey = @Sendable (@escaping @Sendable ([MemberID: JSON]) -> Void) -> Void
 
     private static let root: String = "/console/"
@@ -11,7 +13,8 @@ package struct Console: Sendable {
         "html": "text/html", "js": "text/javascript", "css": "text/css", "json": "application/json",
         "svg": "image/svg+xml",
     ]
-    /// Trusted types without a policy: no script can turn text into markup.
+    /// The console's Content-Security-Policy. It requires Trusted Types but allows no policy for them, so no script can
+    /// turn text into markup.
     private static let policy: String = [
         "default-src 'none'", "script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'",
         "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
@@ -21,16 +24,16 @@ package struct Console: Sendable {
     private let files: [String: String]
     let fetchPeerReports: Survey
 
-    /// - Parameter files: texts by their paths below `/console/`.
+    /// - Parameter files: the contents of the console's files, by their paths under `/console/`.
     package init(files: [String: String], survey: @escaping Survey) {
         self.files = files
         self.fetchPeerReports = survey
     }
 
-    /// Nil for a request that is not the console's.
+    /// Returns the response to a request for the console, or nil if the request is for another path.
     func response(to request: HTTPRequest) -> HTTPResponse? {
         let path: Substring = request.path
-        // A relative address also holds behind a proxy that adds a path.
+        // The redirect is relative, so that it also works behind a proxy that adds a path prefix.
         if path == "/console" || path == "/" && request.headers["Accept"].contains(where: { $0.contains("text/html") })
         {
             return HTTPResponse(302, ["Location": "console/"], "")

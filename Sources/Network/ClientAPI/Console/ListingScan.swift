@@ -6,8 +6,8 @@ internal import MartletMemberCore
 internal import MartletUsage
 internal import NIOCore
 
-/// Makes the reads of a ``KeyListing`` with the caller's rights. They are serializable, so that the console shows keys
-/// without a quorum. Used on its service's event loop only.
+/// Runs the range reads of a ``KeyListing`` with the caller's permissions. The reads are serializable, so that the
+/// console can show keys without a quorum. Used on its service's event loop only.
 final class ListingScan {
     private var listing: KeyListing
     private let credentials: CallCredentials
@@ -35,7 +35,7 @@ final class ListingScan {
         Wire.appendBytesField(2, read.end ?? [0], to: &request)
         Wire.appendVarintField(3, UInt64(read.limit), to: &request)
         Wire.appendVarintField(4, UInt64(read.revision), to: &request)
-        // `serializable` and `keys_only`.
+        // Fields 7 and 8 of `RangeRequest` are `serializable` and `keys_only`.
         for field in [7, 8] { Wire.appendVarintField(field, 1, to: &request) }
         service.ask(.range(request), for: credentials) { [self] response, bytes in
             if let error = response.error { return end(.failure(error)) }

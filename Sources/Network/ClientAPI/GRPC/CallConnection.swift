@@ -4,24 +4,27 @@ package import MartletConnections
 package import MartletHTTP2
 package import NIOCore
 
-/// The interface between the services and a client's connection.
+/// A client's connection as the services see it: they send responses, reserve memory and apply backpressure through
+/// this protocol. A gRPC connection and the JSON gateway conform to it.
 package protocol CallConnection: AnyObject, SendableMetatype {
-    /// Whether a message's length is sent before it, so that its client takes no piece for the whole.
+    /// Whether each message is preceded by its length, so that a client cannot mistake a piece for a whole message.
     static var announcesLengths: Bool { get }
     /// Identifies the connection on its event loop.
     var id: UInt32 { get }
-    /// See ``ServerConnection/beginWork(requestBytes:)``.
+    /// Counts a call in progress against the client's share of memory; see
+    /// ``ServerConnection/beginWork(requestBytes:)``.
     func beginWork(requestBytes: Int)
     func endWork(requestBytes: Int)
-    /// The client behind a stream, as ``ClientRequest/client`` names it.
+    /// Returns the number that identifies a stream's client to the member; see ``ClientRequest/client``.
     func client(of stream: StreamID) -> UInt32
     var remoteAddress: SocketAddress? { get }
-    /// The same where the streams belong to different clients.
+    /// Returns the address of a stream's client. The streams of the gateway belong to different clients.
     func remoteAddress(of stream: StreamID) -> SocketAddress?
-    /// See ``ServerConnection/reserve(_:for:)``.
+    /// Reserves memory for a call's next messages; see ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool
     func hold(_ bytes: Int, for stream: StreamID)
-    /// See ``ServerConnection/heldResponses``; 0 where each stream is a client of its own.
+    /// The bytes of this connection's responses that are in memory or have memory reserved. The value is 0 for the
+    /// gateway, where each stream counts as a separate client.
     var heldResponses: Int { get }
     func lastProgress(of stream: StreamID) -> NIODeadline?
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
@@ -50,29 +53,29 @@ extension ServerConnection: CallConnection {
     package func client(of stream: StreamID) -> UInt32 { id }
 }
 
-/// The limits of the calls of one event loop.
+/// The limits and options that a ``CallService`` applies to the calls of its event loop.
 package struct CallLimits: Sendable {
     /// The memory budget for requests that are in progress.
     package var memory = MemoryBudget(limit: ClientLimits.defaultBudget)
-    /// Operations in one list of a transaction. etcd: `--max-txn-ops`.
+    /// The maximum number of operations in one list of a transaction (etcd's `--max-txn-ops`).
     package var txnOperations = 128
-    /// Slower calls are logged. etcd: `--warning-unary-request-duration`.
+    /// Calls that take longer than this are logged (etcd's `--warning-unary-request-duration`).
     package var slowCall = TimeAmount.milliseconds(300)
     /// Whether the duration of each unary call is recorded. etcd: `--metrics=extensive`.
     package var measuresCalls = false
-    /// Gets a span of each unary call, and of its stages in the member; nil: none are made.
+    /// The tracer that records a span for each unary call and for its stages in the member, or nil if tracing is off.
     package var tracer: CallTracer?
     /// Whether calls are counted by client and prefix, and passed to `audit`.
     package var observesCalls = false
     package var audit: AuditRecorder.Output?
-    /// Interval of progress notifications for watchers without events, if their clients request them; up to a tenth
-    /// more. etcd: `--watch-progress-notify-interval`.
+    /// The interval of progress notifications for idle watchers that request them (etcd's
+    /// `--watch-progress-notify-interval`). A random delay of up to a tenth of the interval is added.
     package var watchProgressInterval = TimeAmount.minutes(10)
-    /// Size in bytes above which responses to watches are fragmented, for clients that allow it.
+    /// The size in bytes above which watch responses are fragmented, for clients that allow fragments.
     package var fragmentBytes = 1_572_864 + 524_288
     /// How long a client may read nothing of a snapshot before the call fails.
     package var snapshotPatience = TimeAmount.seconds(60)
-    /// Timeout of the HTTP endpoints' requests to the member.
+    /// The timeout of the requests that the HTTP endpoints make to the member.
     package var probeTimeout = TimeAmount.seconds(7)
 
     package init() {}

@@ -3,17 +3,19 @@ internal import MartletHTTP2
 internal import MartletMemberCore
 
 // etcd checks a call in this order: the encoding of a unary request; whether a learner serves it; the client's API
-// version; the leader, if the client requires one; the request's content. Probes rely on that: they send an invalid
-// request, which needs no user. The member checks the calls that reach it. These functions are for the others.
+// version; the leader, if the client requires one; the request's content. Health probes rely on that order: they send
+// an invalid request, which needs no user. The member runs these checks for the calls that reach it. The functions here
+// run them for the calls that are answered without the member.
 extension CallService {
-    /// Why etcd would refuse the call before it looks at its content; nil if it would not.
+    /// Returns the error with which etcd would refuse the call before it looks at the request's content, or nil.
     func refusalOnArrival(of method: Method, _ message: [UInt8] = [], requiresLeader: Bool) -> EtcdError? {
         let state: MemberState = member.currentState
         if state.isServingLearner, !Self.isServedByLearner(method, message) { return .notSupportedForLearner }
         return requiresLeader && (state.contains(.cutOff) || state.contains(.electing)) ? .noLeader : nil
     }
 
-    /// The error of a call that has failed a check with `error`.
+    /// Returns the error to report for a call that failed a check with `error`. The error of a check that etcd runs
+    /// earlier takes precedence.
     func firstError(_ error: EtcdError, of method: Method, _ message: [UInt8], _ metadata: CallMetadata?) -> EtcdError {
         if error == .malformedRequest, !method.isServerStream { return error }
         let requiresLeader: Bool = error != .invalidClientAPIVersion && metadata?.requiresLeader == true
@@ -22,7 +24,7 @@ extension CallService {
 
     private static func isServedByLearner(_ method: Method, _ message: [UInt8]) -> Bool {
         switch method {
-        // etcd has no reflection.
+        // A learner serves reflection too: etcd has no reflection service, so there is no refusal to imitate.
         case .status, .snapshot, .reflection, .reflectionAlpha: true
         case .range: (try? RangeCommand(message))?.isSerializable == true
         default: false

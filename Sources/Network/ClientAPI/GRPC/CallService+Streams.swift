@@ -5,14 +5,15 @@ package import MartletHTTP2
 internal import MartletMemberCore
 internal import NIOCore
 
-/// The client's properties in the headers of a streaming call.
+/// What the server knows about the client of a streaming call, from the headers that opened the call.
 struct StreamClient {
     var credentials = CallCredentials()
     var requiresLeader = false
     var origin = CallOrigin()
 }
 
-// Calls whose clients send many messages.
+// This extension serves the calls in which the client sends a stream of messages: watches, lease keep-alives and
+// reflection.
 extension CallService {
     package func receive(_ events: inout [StreamEvent], on connection: Connection) {
         requests.removeAll(keepingCapacity: true)
@@ -28,7 +29,7 @@ extension CallService {
                     renew(message, key)
                 }
             case .halfClosed:
-                // Watches continue: only the server ends them.
+                // A watch stream stays open after the client's half-close: only the server ends it.
                 if !halfCloseReflection(key), let stream = keepAlives[key], stream.halfClose() {
                     endKeepAlive(stream, nil)
                 }
@@ -36,7 +37,7 @@ extension CallService {
         }
         submit()
         if concernsWatches { watches.processPending() }
-        // These were sent before the client had heard of the shutdown.
+        // The client may have opened these streams before it learned of the shutdown, so end them now.
         if isDraining { endStreams() }
     }
 
@@ -47,7 +48,7 @@ extension CallService {
             let parsed = try parseMetadata(of: call.metadata)
             counters.start(method, bytes: 0, version: parsed.version)
             credentials = self.credentials(parsed, call.metadata, on: connection)
-            // During an election the stream waits for its outcome: see `checkLeader`.
+            // During an election the stream is not refused here, but waits for the outcome: see `checkLeader`.
             let requiresLeader: Bool =
                 call.metadata?.requiresLeader == true && (method == .watch || method == .leaseKeepAlive)
                 && member.currentState.contains(.cutOff)
@@ -71,8 +72,8 @@ extension CallService {
 
     // MARK: Streams that require a leader
 
-    /// As in etcd such a stream is refused when it is opened at a member without a leader, even if it stays idle. An
-    /// open one outlasts an election.
+    /// Asks the member whether it has a leader, and ends the newly opened stream if it has none. As in etcd, the stream
+    /// is refused even if the client sends nothing on it. A stream that is already open survives an election.
     private func checkLeader(for key: CallKey) {
         let callID: UInt64 = pendingCalls.insert(.openedStream(key))
         requests.append(ClientRequest(callID: callID, body: .probe(linearizable: false), requiresLeader: true))
@@ -82,7 +83,8 @@ extension CallService {
         if let stream = keepAlives[key] { endKeepAlive(stream, error) } else { watches.end(key, error) }
     }
 
-    /// The member has been without a leader for three election timeouts.
+    /// Ends the keep-alive streams that require a leader. Called when the member has had no leader for three election
+    /// timeouts.
     func endKeepAlivesThatRequireLeader() {
         for stream in keepAlives.all where stream.client.requiresLeader { endKeepAlive(stream, .noLeader) }
     }
@@ -90,7 +92,7 @@ extension CallService {
     // MARK: Renewals of leases
 
     private func renew(_ message: [UInt8], _ key: CallKey) {
-        // A call that has ended meanwhile is ignored.
+        // A renewal on a stream that has already ended is ignored.
         guard let stream = keepAlives[key] else { return }
         do throws(EtcdError) {
             let id: LeaseID
@@ -109,7 +111,8 @@ extension CallService {
         }
     }
 
-    /// Processes a response of the member, which may arrive after the end of the call.
+    /// Sends the member's response to a lease renewal, in the order of the requests. The response may arrive after the
+    /// stream has ended, and is dropped then.
     func renewed(_ stream: KeepAliveStream<Connection>, _ number: Int, _ result: Result<ArraySlice<UInt8>, EtcdError>) {
         keepAlives.renewals -= 1
         guard !stream.isClosed else { return }
@@ -149,9 +152,10 @@ extension CallService {
         counters.finish(.leaseKeepAlive, error?.code ?? .ok)
     }
 
-    // MARK: Ends
+    // MARK: Cancellation and shutdown
 
-    /// - Returns: false when the call is of another kind.
+    /// Cleans up after a client has cancelled a stream, a response in parts or a composed call.
+    /// - Returns: false if `key` names none of these.
     func cancelledStream(_ key: CallKey) -> Bool {
         if watches.cancelled(key) || reads.cancelled(key) || composed.cancelled(key) { return true }
         if healthWatches.close(key) {
@@ -168,13 +172,14 @@ extension CallService {
         return true
     }
 
-    /// The server shuts down: clients must continue at another member.
+    /// Ends all streams and composed calls because the server is shutting down. Their clients must continue at another
+    /// member.
     package func drain() {
         isDraining = true
         endHealthWatches()
         endStreams()
         composed.cancelAll()
-        // Held calls would last until the drain's timeout.
+        // Cancel the calls that the member is holding back, or they would last until the drain times out.
         if !member.servesClients { for key in cancellable.keys { cancelAtMember(key) } }
     }
 

@@ -5,7 +5,7 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
 
-// Responses that take long to compute, on threads that may block.
+// This extension computes slow responses, such as a hash of the backend, on a thread pool that may block.
 extension CallService {
     func computeInBackground(_ work: @escaping @Sendable () throws(EtcdError) -> [UInt8], for call: Call) {
         guard computationsInFlight < ClientLimits.fileHashesPerLoop else {
@@ -16,7 +16,7 @@ extension CallService {
         result.assumeIsolated().whenComplete { [self] result in
             computationsInFlight -= 1
             if isCancelled(call, .now()) { return }
-            // The threads are only shut down when the process is about to end.
+            // The future fails only if the thread pool has been shut down, which happens just before the process exits.
             finish(call, (try? result.get()) ?? .failure(.stopped))
         }
     }

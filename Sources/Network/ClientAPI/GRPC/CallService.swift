@@ -11,24 +11,25 @@ internal import MartletWatch
 package import NIOCore
 internal import Platform
 
-/// Serves the calls of one event loop: checks them, submits those of one read to the member together, and sends the
-/// responses. Used on that loop only.
-/// A call has an ID from its submission until the member's response, even if it has been cancelled.
+/// Serves the gRPC calls of one event loop, and is used on that loop only. The service validates the calls, submits all
+/// calls from one socket read to the member as a batch, and sends the member's responses to the clients.
+///
+/// A call keeps its ID from its submission until the member responds, even if the client cancels it.
 package final class CallService<Connection: CallConnection> {
-    /// The receiver of a response.
+    /// What waits for the member's response to a submitted request.
     enum Waiter {
         case call(Call)
         case part(ReadCalls<Connection>.Reader)
         case probe(EventLoopPromise<EtcdError?>)
         case keepAlive(KeepAliveStream<Connection>, number: Int)
-        /// A stream that goes on if the member has a leader.
+        /// A newly opened stream that requires a leader. It is ended if the member answers with an error.
         case openedStream(CallKey)
-        /// A service within the server.
+        /// A request of the lock, election or auth service, which run inside the server.
         case local(EventLoopPromise<[UInt8]>)
         case inner(InnerReceiver)
     }
 
-    /// Takes a response as the member has made it, and the bytes of its batch.
+    /// A callback that receives the member's raw response, and the bytes of the batch that the response points into.
     typealias InnerReceiver = (ResponseBatch.Response, [UInt8]) -> Void
 
     struct Call {
@@ -38,25 +39,28 @@ package final class CallService<Connection: CallConnection> {
         var requestBytes: Int
         var start: NIODeadline
         var deadline: NIODeadline?
-        /// The client's span; only while calls are traced.
+        /// The client's `traceparent` header. It is set only while tracing is on.
         var traceParent: String?
-        /// A streamed range in another order than that of the keys: the member takes it for a unary range.
+        /// Whether the call is a `RangeStream` sorted by something other than the key. The member serves such a call as
+        /// a unary range.
         var isSortedStream = false
-        /// Whether its response may have a range of keys.
+        /// Whether the response may contain a whole range of keys.
         var isLong: Bool = false
         var isChange: Bool = false
-        /// See ``ClientRequest/window``; 0 if it does not count as a read.
+        /// The number of response bytes to take from the member at a time; see ``ClientRequest/window``. The value is 0
+        /// if the call does not count as a read.
         var partSize: Int = 0
-        /// For the log.
+        /// The encoded request, kept for the slow-request log, the audit log and the activity counters.
         var message: [UInt8] = []
         var origin = CallOrigin()
     }
 
-    /// The parsed metadata of a call.
+    /// The values from a call's gRPC metadata that the service uses, in parsed form.
     struct ParsedMetadata {
         var version = 0
         var token: CallCredentials?
-        /// Nil when the client set no bound; a bad value counts only where a bound would.
+        /// The client's staleness bound, or nil if it set none. An invalid value fails only the calls that read keys,
+        /// because the bound applies to no others.
         var maxStaleness: Result<Duration, EtcdError>?
     }
 
@@ -66,18 +70,18 @@ package final class CallService<Connection: CallConnection> {
     let logger: Logger
     let logins: Logins
     let observation: CallObservation?
-    /// The users that clients' certificates name, by connection.
+    /// The common name in each client's TLS certificate, which is the client's user, by connection ID.
     var certificateNames: [UInt32: String] = [:]
     let siblings: @Sendable () -> EventLoopFuture<CallCounters>
     private var sink: LoopSink?
     var pendingCalls: PendingCalls<Waiter> = PendingCalls()
     private var cancellations: Set<CallKey> = []
-    /// The cancellations for calls that read many keys, or that may wait in the member.
+    /// The request that cancels a call at the member, for each call that reads many keys or may wait in the member.
     var cancellable: [CallKey: ClientRequest] = [:]
-    /// Whether the request that was checked last may read many keys.
+    /// Whether the request that `requestBody` validated last may read many keys.
     private var readsMany = false
     private var snapshots: [CallKey: SnapshotStream<Connection>] = [:]
-    /// Responses that are being computed on other threads.
+    /// The number of responses that are being computed on the thread pool.
     var computationsInFlight = 0
     private(set) lazy var reads: ReadCalls<Connection> = ReadCalls(self)
     private(set) lazy var composed: ComposedCalls<Connection> = ComposedCalls(self)
@@ -87,16 +91,16 @@ package final class CallService<Connection: CallConnection> {
     var keepAlives = KeepAliveStreams<Connection>()
     var healthWatches = HealthWatches<Connection>()
     var reflections = ReflectionStreams<Connection>()
-    /// The server shuts down.
+    /// Whether the server is shutting down.
     var isDraining = false
     private var watchStreams: WatchStreams<Connection>?
-    /// The metadata that was parsed last, as most calls of a connection share theirs.
+    /// The metadata that was parsed last. It is cached because most calls on a connection share the same metadata.
     private var lastMetadata: (value: CallMetadata, parsed: ParsedMetadata)?
     private var logsEachCall = false
     private var batches: [ResponseBatch] = []
     var requests: [ClientRequest] = []
 
-    /// - Parameter siblings: the counters of all event loops added up.
+    /// - Parameter siblings: returns the sum of the call counters of all event loops.
     package init(
         eventLoop: any EventLoop, member: any MemberHandle, limits: CallLimits, logins: Logins, logger: Logger,
         siblings: @escaping @Sendable () -> EventLoopFuture<CallCounters>
@@ -119,7 +123,7 @@ package final class CallService<Connection: CallConnection> {
             report: { [unowned self] in count($0) })
     }
 
-    /// The sink does not keep the service alive.
+    /// A weak reference to the service, so that the response sink's callback does not keep the service alive.
     private struct Weak {
         weak var service: CallService<Connection>?
         init(_ service: CallService<Connection>) { self.service = service }
@@ -130,7 +134,7 @@ package final class CallService<Connection: CallConnection> {
         return sink
     }
 
-    /// The counters, and the current gauges.
+    /// This event loop's call counters, together with the current watch gauges.
     var metrics: CallCounters {
         var metrics = counters
         metrics.watches = .init(
@@ -144,7 +148,7 @@ package final class CallService<Connection: CallConnection> {
         return watchStreams
     }
 
-    /// Calls in progress at the member.
+    /// The number of requests that were submitted to the member and are not answered yet.
     package var callsUnderWay: Int { pendingCalls.count }
 }
 
@@ -193,7 +197,7 @@ extension CallService {
         submit()
     }
 
-    /// Checks a call and adds it to `requests`.
+    /// Validates a unary call and adds its request to `requests`. An invalid call fails here.
     private func accept(_ call: UnaryCall, on connection: Connection, start: NIODeadline, mayBeHeld: Bool) {
         guard let method = Method(rawValue: call.method) else { preconditionFailure("method \(call.method)") }
         let requestBytes = call.message.count
@@ -224,7 +228,7 @@ extension CallService {
             if limits.audit != nil, let change = body.canonicalChange { pending.message = change }
             pending.isLong = readsMany || method == .deleteRange
             pending.isChange = body.changesKeys
-            // The audit log takes a change's keys from its whole response.
+            // A write's response is not split into parts while the audit log is on, because the log needs all of it.
             if body.readsKeys || pending.isChange && method != .put && limits.audit == nil {
                 pending.partSize = reads.partSize(on: connection, isLong: pending.isLong)
             }
@@ -259,10 +263,10 @@ extension CallService {
 
     package func refused(_ reason: RefusalCause) { counters.refusals[reason, default: 0] += 1 }
 
-    /// Counts a refusal.
-    /// - Returns: the client's error.
+    /// Counts a refused call in the metrics, and returns the error to send to the client.
     func refusal(_ reason: RefusalCause) -> EtcdError {
-        // A member that has stopped closes its mailbox. Clients go to another member only for this error.
+        // A stopped member closes its mailbox. Report `stopped`, because clients would not move to another member after
+        // `tooManyRequests`.
         if reason == .mailbox, isDraining { return .stopped }
         refused(reason)
         return .tooManyRequests
@@ -274,22 +278,22 @@ extension CallService {
         if !cancellable.isEmpty { cancellable[CallKey(connection: call.connection.id, stream: call.stream)] = nil }
     }
 
-    /// Submits all requests of one read together; when the member does not accept them, all of them fail.
+    /// Submits `requests` to the member as one batch. If the member does not accept the batch, all its calls fail.
     func submit() {
         if requests.isEmpty { return }
         let sink = responseSink
-        // The only call on this loop is served faster by the loop itself than by a thread that must be woken.
+        // If only one call is pending on this loop, running the member here is faster than waking another thread.
         let isAccepted = sink.attending { member.submit(requests, sink: sink, isIdle: pendingCalls.count == 1) }
         if isAccepted { return processResponses() }
         for request in requests { fail(request.callID, with: refusal(.mailbox)) }
     }
 
-    /// Submits requests to the member; may be called while responses are being processed.
-    /// - Returns: false when it has no room for them.
+    /// Submits requests to the member. Unlike `submit()`, this may be called while responses are being processed.
+    /// - Returns: false if the member's mailbox is full.
     func submit(_ requests: [ClientRequest]) -> Bool {
         let sink = responseSink
         guard sink.attending({ member.submit(requests, sink: sink, isIdle: false) }) else { return false }
-        // Immediate responses are processed when the caller has returned.
+        // The member may have responded already. Process those responses later, after the caller has returned.
         eventLoop.assumeIsolated().execute { [weak self] in self?.processResponses() }
         return true
     }
@@ -318,7 +322,7 @@ extension CallService {
         return parsed
     }
 
-    /// The validated request to the member.
+    /// Decodes and validates a client's message, and returns the request to submit to the member.
     func requestBody(
         _ method: Method, _ message: [UInt8], _ metadata: CallMetadata? = nil
     ) throws(EtcdError) -> ClientRequest.Body {
@@ -386,7 +390,8 @@ extension CallService {
 // MARK: Responses
 
 extension CallService {
-    /// Also called after each call into the member, which may have run an iteration on this loop.
+    /// Delivers the responses that wait in the sink. This must also run after each call into the member, because the
+    /// member may have run an iteration on this loop, and then does not wake the loop.
     func processResponses() {
         responseSink.drain(into: &batches)
         if batches.isEmpty { return }
@@ -416,7 +421,7 @@ extension CallService {
         case .openedStream(let key):
             if let error = response.error { endStream(key, error) }
         case .local(let promise):
-            // Internal services do not accept long responses.
+            // The server's own services cannot take a response in parts, so such a response is an error.
             let error = response.error ?? response.next.map { .responseTooLarge(response.range.count + ($0.left ?? 0)) }
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
         case .inner(let receive): receive(response, bytes)
@@ -440,7 +445,7 @@ extension CallService {
                 reads.begin(call, with: ReadCalls<Connection>.part(response, in: bytes), next: response.next, now)
                 if call.method == .rangeStream { return }
             } else {
-                // There was room for its window.
+                // The response is within twice the part size, which the memory budget has already allowed for.
                 if response.range.count > ClientLimits.smallResponseBytes, response.range.count / 2 <= call.partSize {
                     call.connection.hold(response.range.count + ClientLimits.narrowWindow, for: call.stream)
                 }
@@ -455,9 +460,9 @@ extension CallService {
         }
     }
 
-    /// What the client is told of the member's error.
+    /// Returns the error to send to the client for an error from the member.
     func reported(_ error: EtcdError, to call: Call, at now: NIODeadline) -> EtcdError {
-        // The member's timer may fire before that of the connection.
+        // The member may notice the client's expired deadline before the connection's timer fires.
         if error.isTimeout, let deadline = call.deadline, deadline <= now { return .deadlineExceeded }
         return isDraining && error == .canceled ? .stopped : error
     }
@@ -468,8 +473,8 @@ extension CallService {
         counters.finish(call.method, error.code, after: time)
     }
 
-    /// The error of a bounded read whose response has become too old since the member sent it: the process was stopped,
-    /// or this loop was busy.
+    /// Returns the error for a bounded-staleness read whose response has exceeded its bound since the member sent it,
+    /// or nil. That happens if the process was paused, or this event loop was busy.
     private func tooLate(_ response: ResponseBatch.Response) -> EtcdError? {
         guard let age = response.age else { return nil }
         let now = Instant(nanoseconds: UInt64(NIODeadline.now().uptimeNanoseconds))
@@ -496,7 +501,8 @@ extension CallService {
         }
     }
 
-    /// Fails a call without the member; outside ``receive(_:on:)`` the caller flushes.
+    /// Fails a pending call without waiting for the member. Outside ``receive(_:on:)`` the caller must flush the
+    /// connection.
     func fail(_ callID: UInt64, with error: EtcdError) {
         switch pendingCalls.remove(callID) {
         case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
@@ -513,7 +519,9 @@ extension CallService {
         }
     }
 
-    /// - Returns: the tasks of composed calls. They wait for nothing more, but need the event loop to end.
+    /// Fails all pending calls with `stopped`.
+    /// - Returns: the tasks of the composed calls. They no longer wait for the member, but the event loop must keep
+    ///   running until they finish.
     func failPendingCalls() -> [Task<Void, Never>] {
         composed.cancelAll()
         for callID in pendingCalls.callIDs { fail(callID, with: .stopped) }

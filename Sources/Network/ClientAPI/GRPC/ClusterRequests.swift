@@ -3,8 +3,8 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 
 extension CallService {
-    /// The request to the member for a unary call of `etcdserverpb.Cluster`, or of `etcdserverpb.Maintenance` except
-    /// for alarms.
+    /// Decodes a unary call of `etcdserverpb.Cluster` or `etcdserverpb.Maintenance`, other than `Alarm`, into a request
+    /// to the member.
     func clusterRequest(_ method: Method, _ message: [UInt8], token: String?) throws -> ClientRequest.Body {
         let request = try WireMessage(message)
         switch method {
@@ -12,7 +12,7 @@ extension CallService {
         case .memberAdd:
             let isLearner = try request.bool(2)
             let urls = try peerURLs(request.contents(1), of: message)
-            // Sorted, as etcd stores them.
+            // Sort the URLs, because etcd stores them sorted.
             return .memberAdd(
                 peerURLs: urls.sorted { $0.utf8.lexicographicallyPrecedes($1.utf8) }, isLearner: isLearner)
         case .memberUpdate:
@@ -35,8 +35,9 @@ extension CallService {
     }
 }
 
-/// The URLs as etcd writes them, if it can parse each: an invalid one crashes every etcd in the cluster when the change
-/// is applied, and again at each start. etcd checks them only when a member is added.
+/// Validates peer URLs, and returns them in the form that etcd writes. An invalid URL would crash every etcd member of
+/// the cluster when the change is applied, and again at each start. etcd itself validates the URLs only when a member
+/// is added.
 private func peerURLs(_ positions: [Range<Int>], of message: [UInt8]) throws(EtcdError) -> [String] {
     guard !positions.isEmpty else { throw .badMemberURLs }
     do {

@@ -3,14 +3,14 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// `HealthCheckResponse.status`.
+/// The values of `HealthCheckResponse.status` in gRPC's health protocol.
 enum ServingStatus: UInt8 {
     case serving = 1
     case notServing = 2
-    /// Of a service that is not known by name; only in a watch.
+    /// The client asked about a service name that the server does not know. Only `Watch` sends this status.
     case unknownService = 3
 
-    /// `HealthCheckResponse`, encoded.
+    /// The encoded `HealthCheckResponse` with this status.
     var message: [UInt8] { [0x08, rawValue] }
 }
 
@@ -35,7 +35,7 @@ struct HealthWatches<Connection: CallConnection> {
         watches[key] = Watch(key: key, connection: connection, status: status)
     }
 
-    /// - Returns: whether there was such a call.
+    /// Removes a health watch, and returns whether `key` named one.
     mutating func close(_ key: CallKey) -> Bool { watches.removeValue(forKey: key) != nil }
 
     /// Records a new status, and returns the calls whose clients must be notified.
@@ -51,15 +51,16 @@ struct HealthWatches<Connection: CallConnection> {
     }
 }
 
-// gRPC's health service, for the server as a whole, under the empty name, as in etcd. It never waits for the member:
-// the server is healthy unless the member holds or refuses calls, or shuts down.
+// This extension serves gRPC's health service. As in etcd, it reports only on the server as a whole, under the empty
+// service name. It never waits for the member: the server is healthy unless the member is holding back or refusing
+// calls, or is shutting down.
 extension CallService {
-    /// How often watches look for a change.
+    /// The interval at which health watches poll for a change of the serving status.
     static var healthInterval: TimeAmount { .milliseconds(500) }
 
     private var servingStatus: ServingStatus { member.servesClients && !isDraining ? .serving : .notServing }
 
-    /// Responds to a call of the service.
+    /// Responds to a `Check`, `List` or `Watch` call of the health service.
     func serveHealth(_ call: UnaryCall, _ method: Method, on connection: Connection) throws(EtcdError) {
         let isWholeServer: Bool
         do {
@@ -114,7 +115,7 @@ extension CallService {
         }
     }
 
-    /// The server shuts down: clients are notified before their calls end.
+    /// Sends the final status to all health watches, and then ends them. Called when the server shuts down.
     func endHealthWatches() {
         reportHealth()
         for watch in healthWatches.removeAll() {

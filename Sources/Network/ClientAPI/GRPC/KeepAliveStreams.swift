@@ -4,23 +4,26 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-/// One call of `etcdserverpb.Lease/LeaseKeepAlive`, and the number of its renewals in progress. Used on its event loop
-/// only. Pending renewals refer to it, so that a response needs no lookup.
+/// The state of one `etcdserverpb.Lease/LeaseKeepAlive` call. It counts the renewals in flight, and pauses reading when
+/// there are too many. Pending renewals refer to this object, so that a response needs no lookup. Used on its event
+/// loop only.
 final class KeepAliveStream<Connection: CallConnection> {
     let key: CallKey
     let connection: Connection
     let client: StreamClient
-    /// To the member each stream is a client, so those of a proxy's connection do not wait for each other.
+    /// The stream's client number at the member. Each stream counts as a separate client, so that the streams on a
+    /// proxy's connection do not wait for each other.
     let number: UInt32
-    /// The call is over, even if renewals are still in progress.
+    /// Whether the call has ended. Renewals may still be in flight then.
     fileprivate(set) var isClosed = false
-    /// Renewals that have begun, and those of them whose responses have been sent.
+    /// The number of renewals submitted on this stream. `finished` counts the ones whose response has been sent.
     private(set) var begun: Int = 0
     private(set) var finished: Int = 0
-    /// Responses that wait for earlier ones, by the renewal's number: etcd answers a stream in order.
+    /// The responses that arrived out of order, by the renewal's number. They wait for the earlier ones, because etcd
+    /// answers a stream in order.
     var early: [Int: Result<[UInt8], EtcdError>] = [:]
     private var inFlight: Int { begun - finished }
-    /// The client sends no more; the call ends with the last response.
+    /// Whether the client has finished sending. The call then ends after the last response.
     private var isHalfClosed = false
     private var isPaused = false
 
@@ -31,8 +34,8 @@ final class KeepAliveStream<Connection: CallConnection> {
         self.connection = connection
     }
 
-    /// A renewal has been handed to the member.
-    /// - Parameter all: the renewals in progress on the event loop.
+    /// Counts a renewal that is submitted to the member, and pauses reading if too many are in flight.
+    /// - Parameter all: the number of renewals in flight on the whole event loop.
     func begin(among all: Int) {
         begun += 1
         guard max(all, inFlight) >= ClientLimits.renewalsPerLoop, !isPaused else { return }
@@ -40,8 +43,8 @@ final class KeepAliveStream<Connection: CallConnection> {
         connection.pauseReading(key.stream)
     }
 
-    /// The response to a renewal has been sent.
-    /// - Returns: whether the call is over with it.
+    /// Counts a renewal whose response has been sent, and resumes reading once few enough are in flight.
+    /// - Returns: whether that was the call's last response.
     func finish(among all: Int) -> Bool {
         finished += 1
         if isPaused, inFlight == 0 || max(all, inFlight) <= ClientLimits.renewalsPerLoop / 2 {
@@ -51,25 +54,26 @@ final class KeepAliveStream<Connection: CallConnection> {
         return isHalfClosed && inFlight == 0
     }
 
-    /// The client sends no more.
-    /// - Returns: whether the call is over with it.
+    /// Records that the client has finished sending.
+    /// - Returns: whether the call can end now, because no renewal is in flight.
     func halfClose() -> Bool {
         isHalfClosed = true
         return inFlight == 0
     }
 }
 
-/// The calls of `etcdserverpb.Lease/LeaseKeepAlive` on one event loop.
+/// The open `etcdserverpb.Lease/LeaseKeepAlive` calls of one event loop.
 struct KeepAliveStreams<Connection: CallConnection> {
     private var streams: [CallKey: KeepAliveStream<Connection>] = [:]
-    /// The renewals that the member is working on, also for calls that have ended.
+    /// The number of renewals in flight at the member, including those of calls that have ended.
     var renewals: Int = 0
-    /// Counts down, away from the numbers of connections.
+    /// The client number of the newest stream. The numbers count down from `UInt32.max`, to stay clear of the
+    /// connection IDs, which are client numbers too.
     private var lastNumber: UInt32 = 0
 
     subscript(key: CallKey) -> KeepAliveStream<Connection>? { streams[key] }
 
-    /// In order of arrival.
+    /// All open streams, ordered by connection and then by stream ID.
     var all: [KeepAliveStream<Connection>] {
         streams.values.sorted { ($0.key.connection, $0.key.stream) < ($1.key.connection, $1.key.stream) }
     }
@@ -79,7 +83,7 @@ struct KeepAliveStreams<Connection: CallConnection> {
         streams[key] = KeepAliveStream(key, client, number: lastNumber, on: connection)
     }
 
-    /// - Returns: the call, if there was one.
+    /// Removes a stream and marks it as closed. Returns the stream, or nil if `key` names none.
     mutating func close(_ key: CallKey) -> KeepAliveStream<Connection>? {
         let stream = streams.removeValue(forKey: key)
         stream?.isClosed = true

@@ -4,7 +4,7 @@ internal import MartletMemberCore
 internal import SwiftProtobuf
 
 extension CallService {
-    /// The request to the member for a unary call of `etcdserverpb.Lease`.
+    /// Decodes a unary call of `etcdserverpb.Lease` into a request to the member.
     func leaseRequest(_ method: Method, _ message: [UInt8]) throws -> ClientRequest.Body {
         switch method {
         case .leaseGrant:

@@ -7,12 +7,12 @@ internal import Synchronization
 /// busy, and not at all for those that arrive while it runs an iteration of the member itself, because it drains the
 /// mailbox afterwards.
 package final class LoopSink: ResponseSink {
-    /// Without a limit: a batch holds responses to calls, whose number is limited, or the events of one iteration for
-    /// watchers.
+    /// The batches that wait for the event loop. The mailbox needs no limit: a batch holds either responses to calls,
+    /// whose number is limited, or one iteration's watch events.
     private let mailbox = Mailbox<ResponseBatch>(limit: 0)
     private let eventLoop: any EventLoop
     private let receive: @Sendable () -> Void
-    /// Set and cleared on the loop.
+    /// Whether the event loop is inside ``attending(_:)``. Only that loop writes the flag.
     private let isAttended = Atomic<Bool>(false)
 
     /// - Parameters:
@@ -29,8 +29,8 @@ package final class LoopSink: ResponseSink {
         eventLoop.execute(receive)
     }
 
-    /// Calls the member, on `eventLoop`. Batches that are delivered on this thread meanwhile wait for the caller to
-    /// drain them.
+    /// Runs `body`, which calls the member, and must be called on `eventLoop`. Batches that are delivered on this
+    /// thread meanwhile do not wake the loop, so the caller must drain them afterwards.
     package func attending<R>(_ body: () -> R) -> R {
         isAttended.store(true, ordering: .relaxed)
         defer { isAttended.store(false, ordering: .relaxed) }

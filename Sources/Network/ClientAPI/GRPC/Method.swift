@@ -1,4 +1,4 @@
-/// The methods that are served. The raw value is what the HTTP/2 layer hands back with each call.
+/// The gRPC methods that the server implements. The HTTP/2 layer identifies each call's method by its raw value.
 package enum Method: Int, CaseIterable, Sendable {
     case range
     case put
@@ -132,7 +132,8 @@ package enum Method: Int, CaseIterable, Sendable {
         }
     }
 
-    /// What metrics call the request of a unary call about keys, leases, users or alarms; nil for others.
+    /// The `type` label of this method in `etcd_server_request_duration_seconds`. Only unary calls about keys, leases,
+    /// users or alarms have one.
     package var requestType: String? {
         switch self {
         case .range, .put, .deleteRange, .txn, .leaseGrant, .leaseRevoke, .alarm, .authEnable, .authDisable,
@@ -161,10 +162,10 @@ package enum Method: Int, CaseIterable, Sendable {
         }
     }
 
-    /// The type of the call, as metrics name it.
+    /// The value of the `grpc_type` metrics label for this method.
     package var streaming: String { isClientStream ? "bidi_stream" : isServerStream ? "server_stream" : "unary" }
 
-    /// Whether the call is composed of other calls.
+    /// Whether the server implements the call as a task that makes other calls; see `ComposedCalls`.
     package var isComposed: Bool {
         switch self {
         case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .authenticate, .userAdd,
@@ -174,21 +175,23 @@ package enum Method: Int, CaseIterable, Sendable {
         }
     }
 
-    /// Whether a composed call fails with the codes of its inner calls. etcd loses those of locks and elections.
+    /// Whether a composed call fails with the gRPC code of the inner call that failed. For locks and elections, etcd
+    /// loses that code.
     package var keepsErrorCodes: Bool { service == "etcdserverpb.Auth" }
 
-    /// Whether it belongs to gRPC's health service.
+    /// Whether the method belongs to gRPC's health service.
     package var isHealth: Bool { self == .healthCheck || self == .healthWatch || self == .healthList }
 
     package var path: String { "/\(service)/\(name)" }
 
-    /// Every service of etcd, and reflection; a path below one of them names an unknown method, not an unknown service.
+    /// The names of all of etcd's services, and of the reflection services. An unrecognized path under one of these
+    /// names is reported as an unknown method, not as an unknown service.
     package static let services: Set<String> = [
         "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "etcdserverpb.Cluster",
         "etcdserverpb.Maintenance", "etcdserverpb.Auth", "v3lockpb.Lock", "v3electionpb.Election",
         "grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
     ]
 
-    /// The services of which there is any method, in order.
+    /// The sorted names of the services that have at least one implemented method.
     package static let servedServices = Set(allCases.map(\.service)).sorted()
 }

@@ -1,4 +1,5 @@
-/// The pending calls by ID. An ID consists of a slot number and the number of earlier uses of the slot, so a
+/// A table of the calls that wait for the member's response. `insert` assigns a call its ID, and `remove` finds the
+/// call when the response arrives. An ID consists of a slot number and the number of earlier uses of that slot, so a
 /// duplicate or unexpected response matches no call.
 package struct PendingCalls<Element> {
     private struct Slot {
@@ -12,7 +13,7 @@ package struct PendingCalls<Element> {
 
     package init() {}
 
-    /// O(1).
+    /// Adds a call and returns its ID. O(1).
     package mutating func insert(_ element: Element) -> UInt64 {
         let index: Int
         if let last = free.popLast() {
@@ -36,7 +37,7 @@ package struct PendingCalls<Element> {
         return index < slots.count && slots[index].generation == UInt32(callID >> 32) ? slots[index].element : nil
     }
 
-    /// Removes the call with this ID; nil when there is none. O(1).
+    /// Removes and returns the call with this ID, or returns nil if there is none. O(1).
     package mutating func remove(_ callID: UInt64) -> Element? {
         let index = Int(callID & 0xFFFF_FFFF)
         guard index < slots.count, slots[index].generation == UInt32(callID >> 32),

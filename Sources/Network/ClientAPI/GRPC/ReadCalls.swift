@@ -10,35 +10,38 @@ internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
-/// Not NIO's shared pool, in which a hash of the backend may take a thread for seconds. Its threads mostly copy, so
-/// more than 16 would wait for the memory.
+/// The threads that read long ranges from the backend. They are separate from NIO's shared pool, where a hash of the
+/// backend may occupy a thread for seconds. They mostly copy bytes, so more than 16 threads would only compete for
+/// memory bandwidth.
 let rangeReaders: NIOThreadPool = {
     let pool: NIOThreadPool = NIOThreadPool(numberOfThreads: min(Parallelism.threads, 16))
     pool._start(threadNamePrefix: "range-")
     return pool
 }()
 
-/// The reads of one event loop: their windows, and the responses that are longer than those. The member reads a part
-/// only when the client has taken the one before, so that a call holds one part in memory, however slow its client is.
-/// Used on that loop only.
+/// Manages the reads of one event loop: it chooses their part size, and sends long responses in parts. The member reads
+/// a part only after the client has taken the previous one, so a call holds one part in memory, however slow its client
+/// is. Used on that loop only.
 final class ReadCalls<Connection: CallConnection> {
-    /// A response in parts: the messages of a streamed range, or the pieces of one message.
+    /// The state of one response that is sent in parts: the messages of a streamed range, or the pieces of one long
+    /// message.
     final class Reader {
         let call: CallService<Connection>.Call
         let key: CallKey
-        /// How long the first part took. The others wait for the client.
+        /// How long the first part took. Only this time goes into the metrics, because later parts wait for the client.
         fileprivate let time: TimeAmount
         fileprivate var step: Step = .awaitingMember
-        /// What follows the last part that was sent.
+        /// The position at which the response continues after the last part that was sent.
         fileprivate var cursor: RangeCursor?
         fileprivate var sentBytes: Int = 0
-        /// The member wants its history back.
+        /// Whether the member has asked this reader to release the revision that it pins.
         fileprivate var isPinRevoked: Bool = false
-        /// All that is left has room, and is read without waiting for the client.
+        /// Whether memory is reserved for all the rest of the response, which is then read without waiting for the
+        /// client.
         fileprivate var hasReservedRest: Bool = false
-        /// What has been asked of the member.
+        /// The part size of the latest request to the member.
         fileprivate var partSize: Int = 0
-        /// What it has in `orders`.
+        /// The bytes that this reader has added to `orders` for the sort order of its results.
         fileprivate var orderBytes: Int = 0
 
         fileprivate init(_ call: CallService<Connection>.Call, after time: TimeAmount) {
@@ -47,7 +50,7 @@ final class ReadCalls<Connection: CallConnection> {
             key = CallKey(connection: call.connection.id, stream: call.stream)
         }
 
-        /// The room that it keeps for parts that have not been read.
+        /// The bytes of memory that are reserved for parts which have not been read yet.
         fileprivate var reservedBytes: Int { hasReservedRest ? cursor?.left ?? 0 : 0 }
     }
 
@@ -55,21 +58,22 @@ final class ReadCalls<Connection: CallConnection> {
         case awaitingMember, awaitingClient, awaitingMemory, ended
     }
 
-    /// The other event loops learn of the reads in progress when their number has changed by so many.
+    /// The number by which this loop's count of reads may change before the shared memory budget is updated.
     private static var countedTogether: Int { 8 }
 
     private unowned let service: CallService<Connection>
     private var readers: [CallKey: Reader] = [:]
-    /// The reads in progress, and the change that the memory budget does not know of.
+    /// The number of reads in progress. `uncounted` is the change that has not been reported to the memory budget yet.
     private var reads: Int = 0
     private var uncounted: ReadCounts = ReadCounts()
-    /// By client, the bytes for the order of sorted results. They count as unasked, so that no part waits for them.
+    /// The bytes that hold the sort order of sorted ranges, by client. They are charged to the pool for bytes without
+    /// credit, not to the pool for responses, so that no part has to wait for them.
     private var orders: [UInt32: Int] = [:]
     private lazy var memory: MemoryShare = MemoryShare(of: service.limits.memory, on: service.eventLoop)
 
     init(_ service: CallService<Connection>) { self.service = service }
 
-    // MARK: Windows
+    // MARK: Part sizes
 
     /// Counts a read that begins (1) or ends (-1).
     func count(reads change: Int, isLong: Bool = true) {
@@ -79,15 +83,16 @@ final class ReadCalls<Connection: CallConnection> {
         service.limits.memory.add(exchange(&uncounted, with: ReadCounts()))
     }
 
-    /// See ``ClientRequest/window``.
+    /// Returns how many bytes of a response to read at a time, given the free memory; see ``ClientRequest/window``.
     func partSize(on connection: Connection, isLong: Bool = true) -> Int {
         service.limits.memory.window(isLong: isLong, uncounted: uncounted, holding: connection.heldResponses)
     }
 
     // MARK: Plans
 
-    /// Reads rows from the backend's file on a thread of its own, so that a page fault delays only their range. The
-    /// call remains pending meanwhile. A brief plan is read on this loop, beside the member and the other loops.
+    /// Executes a range plan: reads its rows from the backend's file on a pool thread, so that a page fault delays only
+    /// this range. The call stays pending meanwhile. A brief plan is read directly on this event loop, in parallel with
+    /// the member and the other loops.
     func read(_ plan: RangePlan, for callID: UInt64) {
         var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
         var limit: Int = service.limits.memory.parts.keptRange
@@ -138,13 +143,14 @@ final class ReadCalls<Connection: CallConnection> {
             return fail(reader, EtcdError(.resourceExhausted, GRPCStatus.tooManyQueuedBytes.message))
         }
         guard call.isSortedStream else { return send(part, next: next, to: reader) }
-        // The member's `RangeResponse` is the only field of the only message.
+        // A sorted stream has one message, whose only field is the member's `RangeResponse`.
         var message: [UInt8] = []
         Wire.appendBytesHeader(1, count: part.count + (next?.left ?? 0), to: &message)
         send((message + part)[...], next: next, to: reader)
     }
 
-    /// - Returns: false if the client's other sorted ranges leave no room for this one's order.
+    /// Charges the memory for a sorted range's order to its client.
+    /// - Returns: false if the client's other sorted ranges leave too little of its share.
     private func keep(_ order: Int, for reader: Reader) -> Bool {
         let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
         let others = orders[client] ?? 0
@@ -156,7 +162,7 @@ final class ReadCalls<Connection: CallConnection> {
         return true
     }
 
-    /// Takes the member's response to the request for a further part.
+    /// Handles the member's response to the request for a reader's next part, and sends the part.
     func receive(_ response: ResponseBatch.Response, _ bytes: [UInt8], for reader: Reader) {
         guard case .awaitingMember = reader.step else { return }
         if let error = response.error { return fail(reader, service.reported(error, to: reader.call, at: .now())) }
@@ -164,7 +170,8 @@ final class ReadCalls<Connection: CallConnection> {
         send(Self.part(response, in: bytes), next: response.next, to: reader)
     }
 
-    /// A copy, if the part would keep a much larger array in memory while it waits for the client.
+    /// Returns the bytes of a response. They are copied if a slice would keep a much larger batch in memory while the
+    /// part waits for the client.
     static func part(_ response: ResponseBatch.Response, in bytes: [UInt8]) -> ArraySlice<UInt8> {
         response.range.count < bytes.capacity / 4 ? Array(bytes[response.range])[...] : bytes[response.range]
     }
@@ -175,7 +182,7 @@ final class ReadCalls<Connection: CallConnection> {
         let method = reader.call.method
         if !part.isEmpty {
             if method == .rangeStream { service.counters.send(method, bytes: part.count) }
-            // The part keeps to its window, for which there was room.
+            // The part is within its part size, which the memory budget has already allowed for.
             connection.hold(part.count + ClientLimits.narrowWindow, for: stream)
             if method == .rangeStream, !reader.call.isSortedStream || reader.sentBytes == 0 && next == nil {
                 connection.send(stream, message: part)
@@ -197,8 +204,8 @@ final class ReadCalls<Connection: CallConnection> {
         connection.flush()
     }
 
-    /// The client has taken all that was sent.
-    /// - Returns: false when the call is of another kind.
+    /// Requests the next part, now that the client has taken everything sent so far.
+    /// - Returns: false if `key` does not name a response in parts.
     func drained(_ key: CallKey) -> Bool {
         guard let reader = readers[key] else { return false }
         switch reader.step {
@@ -210,7 +217,8 @@ final class ReadCalls<Connection: CallConnection> {
         return true
     }
 
-    /// Only a connection above its share waits here, or all when the member's mailbox is full.
+    /// Requests the reader's next part, or queues the reader to retry. A reader has to wait only if its connection is
+    /// above its share of memory, or if the member's mailbox is full.
     private func readNext(_ reader: Reader) {
         reader.step = .awaitingMemory
         if !request(nextPartOf: reader) {
@@ -218,7 +226,8 @@ final class ReadCalls<Connection: CallConnection> {
         }
     }
 
-    /// - Returns: false when it has to be tried again.
+    /// Reserves memory for the reader's next part, and asks the member for that part.
+    /// - Returns: false if the caller must retry later.
     private func request(nextPartOf reader: Reader) -> Bool {
         guard case .awaitingMemory = reader.step, let cursor = reader.cursor else { return true }
         let connection = reader.call.connection
@@ -239,9 +248,10 @@ final class ReadCalls<Connection: CallConnection> {
         return service.isDraining
     }
 
-    // MARK: Recalls
+    // MARK: Revoking pins
 
-    /// See ``ResponseBatch/recalledRevision``. O(readers).
+    /// Makes the readers that pin `revision` or an older one read the rest of their responses into memory, as far as
+    /// the budget allows, so that the member can drop that history. See ``ResponseBatch/recalledRevision``. O(readers).
     func revokePins(through revision: Int64) {
         for reader in readers.values where reader.cursor?.pin.map({ $0.revision <= revision }) ?? false {
             reader.isPinRevoked = true
@@ -251,29 +261,31 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     private func reserveRest(of reader: Reader) {
-        // Admission lets one response of any size stand beside the budget. This one does not exist yet.
+        // Admission lets one response of any size exceed the budget. That exception is not used here, because the rest
+        // of this response is not in memory yet.
         guard !reader.hasReservedRest, let left = reader.cursor?.left, left <= service.limits.memory.parts.pool else {
             return
         }
         reader.hasReservedRest = reader.call.connection.reserve(reader.reservedBytes + left, for: reader.call.stream)
     }
 
-    // MARK: Ends
+    // MARK: Ending a response
 
-    /// Ends a call with an error. A message that has begun stays shorter than its prefix says, so that no client can
-    /// decode it: some take a call's first message for its result, and ignore the status that follows.
+    /// Ends a call with an error. A partly sent message stays shorter than its length prefix says, so that no client
+    /// can decode it. That matters because some clients take a call's first message as its result, and ignore the
+    /// status that follows.
     func fail(_ reader: Reader, _ error: EtcdError) {
         if case .ended = reader.step { return }
         let call: CallService<Connection>.Call = reader.call
-        // The member's reason alone would tell the client that its change has failed.
+        // A write has already been applied at this point. The bare error would tell the client that the write failed.
         let error: EtcdError = call.isChange ? .lostResponse(because: error) : error
         call.connection.fail(call.stream, code: error.code.rawValue, message: error.message)
         end(reader, error.code)
         call.connection.flush()
     }
 
-    /// The client has ended the call.
-    /// - Returns: false when the call is of another kind.
+    /// Ends a response in parts that the client has cancelled.
+    /// - Returns: false if `key` does not name a response in parts.
     func cancelled(_ key: CallKey) -> Bool {
         guard let reader = readers[key] else { return false }
         end(reader, reader.call.deadline.map { $0 <= .now() } ?? false ? .deadlineExceeded : .cancelled)

@@ -2,17 +2,18 @@ internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// What the log says about a call in `request stats`, as in etcd: keys, ranges and counts, and never a value.
+/// The description of a call in the `request stats` log line. As in etcd, it has keys, ranges and counts, but never a
+/// value.
 package struct RequestSummary: Equatable {
-    /// Characters of ``content``.
+    /// The maximum number of characters in ``content``.
     private static let contentLimit: Int = 4096
 
-    /// −1 where the method has none.
+    /// The `request count` field of the log line, or −1 for a method that has no such count.
     package private(set) var requestCount: Int64 = -1
     package private(set) var responseCount: Int64 = -1
     package private(set) var content: String = ""
 
-    /// - Parameter response: empty after an error, and when it was sent in parts.
+    /// - Parameter response: the encoded response. It is empty after an error, and if the response was sent in parts.
     package init(_ method: Method, request: [UInt8], response: ArraySlice<UInt8>) {
         func field(_ number: Int) -> Int64 { (try? WireMessage(Array(response)).signed(number)) ?? 0 }
         switch method {
@@ -44,7 +45,8 @@ package struct RequestSummary: Equatable {
     private static func line(_ message: some Message) -> String {
         var options: TextFormatEncodingOptions = TextFormatEncodingOptions()
         options.printUnknownFields = false
-        // Each field is a line, and the line ends in keys are escaped.
+        // The text format puts each field on its own line and escapes newlines in keys, so splitting at newlines is
+        // safe.
         return message.textFormatString(options: options).split(separator: "\n").map { field in
             field.replacing(": ", with: ":", maxReplacements: 1)
         }.joined(separator: " ")

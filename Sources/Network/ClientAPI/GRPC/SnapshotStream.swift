@@ -1,4 +1,4 @@
-// Its types are `Sendable` from version 4 on.
+// swift-crypto's types are `Sendable` only from version 4 on.
 @preconcurrency internal import Crypto
 package import Logging
 internal import MartletAdmission
@@ -10,8 +10,8 @@ package import NIOCore
 internal import NIOPosix
 
 /// Sends a copy of the backend as the response to `Maintenance.Snapshot`: the pieces in order, then the SHA-256 of all
-/// of them. Used on its event loop only; reading and hashing are done by a thread pool, one block ahead of the sending,
-/// so that at most two blocks are in memory. Together they fill the reader's window.
+/// of them. A thread pool reads and hashes one block ahead of the sending, so at most two blocks are in memory, each
+/// half of the reader's part size. Used on its event loop only.
 package final class SnapshotStream<Connection: CallConnection> {
     private let connection: Connection
     private let stream: StreamID
@@ -20,14 +20,14 @@ package final class SnapshotStream<Connection: CallConnection> {
     private let start: NIODeadline
     private let logger: Logger
     private let partSize: () -> Int
-    /// Called with the size of each message, and finally once with the outcome.
+    /// The callback that receives the size of each message sent, and finally the outcome of the call.
     private let report: (Event) -> Void
 
     private var position = SnapshotSource.Position()
-    /// Read, and not yet queued on the connection.
+    /// The block that has been read but not yet queued on the connection.
     private var ready: SnapshotSource.Block?
     private var isReading = false
-    /// The connection has sent everything and waits.
+    /// Whether the connection has sent everything and is waiting for the next block.
     private var awaitsData = true
     private var hasEnded = false
     private let stallTimeout: TimeAmount
@@ -40,8 +40,8 @@ package final class SnapshotStream<Connection: CallConnection> {
         case ended(GRPCCode)
     }
 
-    /// - Parameter patience: how long the client may read nothing. While the copy exists, the backend cannot reuse
-    ///   freed pages, and its file grows.
+    /// - Parameter patience: how long the client may read nothing before the call fails. The timeout is needed because
+    ///   the backend cannot reuse freed pages while the copy exists, so its file grows.
     package init(
         _ snapshot: BackendSnapshot, to stream: StreamID, on connection: Connection, eventLoop: any EventLoop,
         patience: TimeAmount, logger: Logger, window: @escaping () -> Int, report: @escaping (Event) -> Void
@@ -67,7 +67,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     }
 
     private func checkProgress() {
-        // While no data is ready, the client waits for the disk.
+        // Time spent waiting for the disk does not count against the client.
         lastSent = awaitsData ? .now() : max(lastSent, connection.lastProgress(of: stream) ?? lastSent)
         guard lastSent + stallTimeout <= .now() else { return awaitProgress() }
         let seconds = stallTimeout.nanoseconds / 1_000_000_000
@@ -78,7 +78,7 @@ package final class SnapshotStream<Connection: CallConnection> {
         finish(.resourceExhausted)
     }
 
-    /// Everything that was queued has been sent.
+    /// Sends the next block, if it is ready. Called when the connection has sent everything that was queued.
     package func drained() {
         guard !hasEnded else { return }
         guard let block = ready.take() else {
@@ -88,7 +88,7 @@ package final class SnapshotStream<Connection: CallConnection> {
         send(block)
     }
 
-    /// The client does not need the rest.
+    /// Stops the transfer because the client has cancelled the call.
     package func cancel() { finish(nil) }
 
     private func readAhead() {
@@ -118,7 +118,7 @@ package final class SnapshotStream<Connection: CallConnection> {
         awaitsData = false
         lastSent = .now()
         let bytes: Int = block.messages.reduce(0) { $0 + $1.count + ClientLimits.narrowWindow }
-        // The block keeps to its window, for which there was room.
+        // The block is within the part size, which the memory budget has already allowed for.
         connection.hold(bytes, for: stream)
         for message in block.messages {
             connection.send(stream, message: message[...])
@@ -150,9 +150,10 @@ package final class SnapshotStream<Connection: CallConnection> {
     }
 }
 
-/// The messages of a snapshot, made block by block on any thread.
+/// Reads a copy of the backend block by block, and encodes it as `SnapshotResponse` messages. It can be used on any
+/// thread.
 struct SnapshotSource: Sendable {
-    /// Bytes of the copy in one message, as etcd has it.
+    /// The number of the copy's bytes in one message, which is the same as in etcd.
     static let messageBytes = 32 << 10
 
     private let snapshot: BackendSnapshot
@@ -160,12 +161,12 @@ struct SnapshotSource: Sendable {
     struct Position: Sendable {
         var offset: Int64 = 0
         var digest = SHA256()
-        /// The digest has been read, too.
+        /// Whether all messages have been produced, including the final one with the digest.
         var isAtEnd = false
     }
 
     struct Block: Sendable {
-        /// `SnapshotResponse`, encoded.
+        /// The encoded `SnapshotResponse` messages of this block.
         var messages: [[UInt8]]
         var next: Position
     }
@@ -176,7 +177,7 @@ struct SnapshotSource: Sendable {
 
     func close() { snapshot.copy.close() }
 
-    /// The next messages; behind those of the last piece comes the one with the digest.
+    /// Reads up to `messages` pieces of the copy. The last piece is followed by a message with the digest.
     func read(at position: Position, messages: Int) throws -> Block {
         var block = Block(messages: [], next: position)
         let bytes = try snapshot.copy.read(at: position.offset, count: Self.messageBytes * messages)

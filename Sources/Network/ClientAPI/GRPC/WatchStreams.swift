@@ -10,21 +10,23 @@ internal import MartletWatch
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// The calls of `etcdserverpb.Watch/Watch` on one event loop: passes requests and responses between the connections and
-/// a `WatchHub`, and requests and reports between that and the member. Used on its event loop only.
+/// Serves the `etcdserverpb.Watch/Watch` calls of one event loop. It passes requests and responses between the
+/// connections and a `WatchHub`, and passes the hub's requests and the member's reports between the hub and the member.
+/// Used on its event loop only.
 final class WatchStreams<Connection: CallConnection> {
-    /// Belongs to a client, with `call` and `connection`, or to a service within the server, with `local`. They are
-    /// separate properties, because copying an enum with a generic payload looks up its metadata each time.
+    /// One watch stream. A client's stream has `call` and `connection`; the stream of a service inside the server has
+    /// `local`. These are separate properties rather than an enum, because copying an enum with a generic payload looks
+    /// up its type metadata each time.
     private final class Stream {
         let client: StreamClient
         let call: CallKey?
-        /// Nil for a service within the server.
+        /// The client's connection, or nil if the stream belongs to a service inside the server.
         let connection: Connection?
         let local: (id: UInt64, events: LocalMember.Events.Continuation)?
         var isPaused = false
-        /// Bytes of the responses that the hub has been allowed to make, and that are not sent yet.
+        /// The bytes of memory reserved for responses that the hub may produce and that have not been sent yet.
         var reservedBytes = 0
-        /// Bytes that have been sent of a message in pieces.
+        /// The bytes sent so far of a message that is being sent in pieces.
         var pieceBytes: Int = 0
         var progress: Scheduled<Void>?
 
@@ -43,35 +45,36 @@ final class WatchStreams<Connection: CallConnection> {
         }
     }
 
-    /// Events that are processed in one step, so that a watcher with a long backlog does not block the loop.
+    /// The maximum number of events processed in one step, so that a long backlog does not block the event loop.
     private static var workLimit: Int { 4_000 }
-    /// Delay before requests are submitted again for which the member had no room.
+    /// The delay before requests are submitted again after the member's mailbox was full.
     private static var retryDelay: TimeAmount { .milliseconds(10) }
 
-    /// Delay before the hub's next streams are ended. Without one the loop would end them all before it reads a socket.
+    /// The delay before the next batch of failed streams is ended. Without a delay, the event loop would end all of
+    /// them before it reads a socket again.
     private static var pauseAfterFailures: TimeAmount { .milliseconds(1) }
 
-    /// Limits the configured interval, so that a deadline cannot overflow.
+    /// The upper bound on the configured progress interval, so that a deadline cannot overflow.
     private static var longestProgressInterval: TimeAmount { .hours(24 * 365) }
 
     private let eventLoop: any EventLoop
     private let limits: CallLimits
-    /// Submits requests to the member; false when it has no room.
+    /// Submits requests to the member, and returns false if the member's mailbox is full.
     private let submit: ([ClientRequest]) -> Bool
-    /// Called for each message sent and each end of a call.
+    /// The callback that is told of each message sent, each ended call and each refused watch.
     private let report: (Event) -> Void
 
     private let waitingOutput: Waiters<CallKey>
     private var hub: WatchHub
     private var streams: [Int: Stream] = [:]
     private var numbers: [CallKey: Int] = [:]
-    /// Streams of services within the server.
+    /// The hub's stream number for each watch of a service inside the server, by the watch's ID.
     private var locals: [UInt64: Int] = [:]
     private var lastLocal: UInt64 = 0
     /// Requests that the member has not accepted yet.
     private var feedRequests: [FeedRequest] = []
     private var workIsScheduled = false
-    /// Streams whose back-pressure may have changed.
+    /// The streams whose backpressure may have changed.
     private var changed: [Int] = []
 
     enum Event {
@@ -111,7 +114,7 @@ final class WatchStreams<Connection: CallConnection> {
 
     /// Schedules the progress notifications of a stream's watchers.
     private func scheduleProgress(_ number: Int) {
-        // Spread over time, so that the watches of many clients do not all report at once.
+        // Add jitter, so that the watches of many clients do not all report progress at once.
         let interval = min(limits.watchProgressInterval, Self.longestProgressInterval)
         let delay = interval + .nanoseconds(.random(in: 0...max(1, interval.nanoseconds / 10)))
         streams[number]?.progress = eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
@@ -122,8 +125,8 @@ final class WatchStreams<Connection: CallConnection> {
         }
     }
 
-    /// Watches keys for a service within the server.
-    /// - Returns: the number for ``close(local:)``, never 0.
+    /// Opens a watch for a service inside the server.
+    /// - Returns: the ID to pass to ``close(local:)``, which is never 0.
     func open(
         _ range: KeyRange, from revision: Int64, for credentials: CallCredentials,
         _ events: LocalMember.Events.Continuation
@@ -139,14 +142,15 @@ final class WatchStreams<Connection: CallConnection> {
         return lastLocal
     }
 
-    /// Ends the watch of an internal service. Without effect when the watch has ended.
+    /// Ends the watch of a service inside the server. Does nothing if the watch has already ended.
     func close(local: UInt64) {
         guard let number = locals[local] else { return }
         close(number, nil)
         processPending()
     }
 
-    /// - Returns: false when the call is of another kind.
+    /// Passes a client's `WatchRequest` to the hub.
+    /// - Returns: false if `key` does not name a watch stream.
     func receive(_ message: [UInt8], on key: CallKey) -> Bool {
         guard let number = numbers[key] else { return false }
         do {
@@ -159,8 +163,8 @@ final class WatchStreams<Connection: CallConnection> {
         return true
     }
 
-    /// The call has ended.
-    /// - Returns: false when the call is of another kind.
+    /// Closes a watch stream that the client has cancelled.
+    /// - Returns: false if `key` does not name a watch stream.
     func cancelled(_ key: CallKey) -> Bool {
         guard let number = numbers[key] else { return false }
         close(number, .cancelled)
@@ -177,14 +181,14 @@ final class WatchStreams<Connection: CallConnection> {
         return true
     }
 
-    /// Without effect when the call has ended, or is of another kind.
+    /// Fails a watch stream with `error`. Does nothing if `key` does not name an open watch stream.
     func end(_ key: CallKey, _ error: EtcdError) {
         guard let number = numbers[key] else { return }
         fail(number, error)
         processPending()
     }
 
-    /// Ends all calls: clients must continue at another member.
+    /// Fails all watch streams with `error`. Their clients must continue at another member.
     func endAll(_ error: EtcdError) {
         for number in streams.keys.sorted() { fail(number, error) }
         processPending()
@@ -256,7 +260,7 @@ final class WatchStreams<Connection: CallConnection> {
                     let bytes: [UInt8] = Array(output.bytes[message])
                     let response = Result { try Etcdserverpb_WatchResponse(serializedBytes: bytes) }
                     events.yield(with: response)
-                    // There is one watch on it, which a compaction has ended.
+                    // A local stream has only one watch, so the stream ends when a compaction cancels that watch.
                     if (try? response.get())?.canceled ?? false { events.finish() }
                 }
                 taken.append(number)
@@ -285,7 +289,7 @@ final class WatchStreams<Connection: CallConnection> {
         connection.flush()
     }
 
-    /// Counts the memory for the rest of a long response as its client's.
+    /// Charges the memory that the hub holds for the rest of a long response to the stream's client.
     private func holdRest(of number: Int) {
         let bytes: Int = hub.heldBytes(of: number)
         guard bytes > 0, let stream = streams[number], let call = stream.call else { return }
@@ -293,7 +297,8 @@ final class WatchStreams<Connection: CallConnection> {
         stream.connection?.hold(bytes, for: call.stream)
     }
 
-    /// Whether the hub may make responses of `bytes` for a stream. If not, the stream resumes when it may.
+    /// Reserves `bytes` of memory for a stream's next responses, and returns whether that succeeded. If it did not, the
+    /// stream is resumed once the memory is available.
     private func reserve(_ bytes: Int, for number: Int) -> Bool {
         guard let stream = streams[number], let call = stream.call, let connection = stream.connection else {
             return true
@@ -302,7 +307,8 @@ final class WatchStreams<Connection: CallConnection> {
             stream.reservedBytes += bytes
             return true
         }
-        // Streams that each keep a part of the room would wait for each other.
+        // Shrink the reservation to what the hub may already use, because streams that each keep part of the memory
+        // would wait for each other.
         _ = connection.reserve(stream.reservedBytes, for: call.stream)
         changed.append(number)
         waitingOutput.wait(call) { [unowned self] in
@@ -310,7 +316,7 @@ final class WatchStreams<Connection: CallConnection> {
             hub.resume(number)
             changed.append(number)
             processPending()
-            // The watch may have ended meanwhile, and left the room unused.
+            // The watch may have ended meanwhile, so release whatever part of the reservation it has not used.
             _ = connection.reserve(stream.reservedBytes, for: call.stream)
             return true
         }
@@ -327,7 +333,7 @@ final class WatchStreams<Connection: CallConnection> {
             requests.append(
                 ClientRequest(callID: 0, body: .watch(request), credentials: client.credentials.current))
         }
-        // Emptied before, because responses may arrive during the call.
+        // Empty the list before submitting, because responses may arrive during the call to `submit`.
         let refused = feedRequests
         feedRequests = []
         guard !submit(requests) else { return }
@@ -335,7 +341,7 @@ final class WatchStreams<Connection: CallConnection> {
         scheduleWork(in: Self.retryDelay)
     }
 
-    /// Applies back-pressure to clients whose requests wait, or that do not read.
+    /// Applies backpressure: pauses reading from streams whose requests are waiting, or whose clients do not read.
     private func pauseReading() {
         defer { changed.removeAll(keepingCapacity: true) }
         for number in changed {
@@ -357,11 +363,11 @@ final class WatchStreams<Connection: CallConnection> {
 }
 
 extension WatchRequest {
-    /// Nil for an empty request, which etcd ignores.
+    /// Converts a protobuf watch request. Returns nil for an empty request, which etcd ignores.
     fileprivate init?(_ request: Etcdserverpb_WatchRequest) {
         switch request.requestUnion {
         case .createRequest(let create):
-            // An empty key stands for the first of all.
+            // An empty key stands for the smallest possible key, a single zero byte.
             let key = create.key.isEmpty ? [0] : Array(create.key)
             var subject = WatchSubject(KeyRange(key: key, rangeEnd: Array(create.rangeEnd)))
             subject.hasPrevious = create.prevKv

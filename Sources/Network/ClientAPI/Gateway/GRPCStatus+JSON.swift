@@ -3,11 +3,12 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOHTTP1
 
-// The failure of a call, as clients of the gateway get it.
+// This extension converts a failed call's gRPC status into the HTTP status and JSON that the gateway's clients get.
 extension GRPCStatus {
     init(_ code: GRPCCode, _ message: String) { self.init(code: code.rawValue, message: message) }
 
-    /// The mapping of google.rpc.Code: <https://github.com/googleapis/googleapis/blob/master/google/rpc/code.proto>.
+    /// The HTTP status for this gRPC code, as defined in
+    /// <https://github.com/googleapis/googleapis/blob/master/google/rpc/code.proto>.
     var httpStatus: HTTPResponseStatus {
         switch GRPCCode(rawValue: code) {
         case .ok: .ok
@@ -25,13 +26,15 @@ extension GRPCStatus {
         }
     }
 
-    /// The body of a response that is one message. Clients made for etcd up to 3.5 read `error`, others `message`.
+    /// The JSON body for a failed unary call. Clients written for etcd up to 3.5 read `error`, and newer ones
+    /// `message`.
     var jsonBody: String {
         let text = quotedMessage
         return #"{"error":\#(text),"code":\#(code),"message":\#(text)}"#
     }
 
-    /// The last message of a streamed response, or its only one; likewise.
+    /// The JSON message that ends a failed streamed response. Like `jsonBody`, it has the fields for both old and new
+    /// clients.
     var jsonResult: String {
         let status = httpStatus
         return #"{"error":{"code":\#(code),"message":\#(quotedMessage),"grpc_code":\#(code),"#

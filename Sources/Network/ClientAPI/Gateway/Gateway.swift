@@ -8,28 +8,28 @@ internal import MartletProtoJSON
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Serves etcd's API as JSON over HTTP on one event loop. For the services it is one more connection, whose streams are
-/// the requests of all clients: requests of one iteration of the loop are submitted to the member together. Used on
-/// that loop only.
+/// Serves etcd's API as JSON over HTTP on one event loop, and is used on that loop only. To the services, the gateway
+/// is a single connection whose streams are the HTTP requests of all clients. The requests that arrive in one iteration
+/// of the loop are submitted to the member together.
 final class Gateway: CallConnection {
     struct Limits: Sendable {
-        /// The largest message of a request, as gRPC clients may send it.
+        /// The maximum size of a request in protobuf form, which is the same as for gRPC clients.
         var messageBytes = 1_572_864 + 524_288
-        /// The same as JSON: Base64 takes a third more, and names and white space several times as much as the small
-        /// values between them.
+        /// The maximum size of a request in JSON. Base64 adds a third, and field names and white space can take several
+        /// times as much as the small values between them.
         var bodyBytes: Int { 8 * messageBytes }
         /// The budget for unfinished requests, and for responses that clients do not read.
         var memory = MemoryBudget(limit: ClientLimits.defaultBudget)
     }
 
-    /// How long a large response pauses for other connections.
+    /// How long the writing of a large response pauses, so that other connections are served.
     private static let pause = TimeAmount.milliseconds(1)
 
     static let announcesLengths: Bool = false
     let id: UInt32 = 0
-    /// Each call counts as a client of its own, as a connection over HTTP/1.1 has one at a time.
+    /// Each call counts as a separate client, because an HTTP/1.1 connection has only one call at a time.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
-    /// No request in JSON waits for credit.
+    /// Charges a call to the pool for bytes without credit, because JSON requests never wait for flow-control credit.
     func beginWork(requestBytes: Int) { memory.add(Holdings(unasked: requestBytes + ClientLimits.callBytes)) }
     func endWork(requestBytes: Int) { memory.add(Holdings(unasked: -requestBytes - ClientLimits.callBytes)) }
     var remoteAddress: SocketAddress? { nil }
@@ -41,29 +41,29 @@ final class Gateway: CallConnection {
     /// The calls whose response is not complete.
     private var calls: [StreamID: GatewayCall] = [:]
     private var lastStream: StreamID = 0
-    /// Calls that the next iteration submits.
+    /// The unary calls that the next iteration submits to the service.
     private var unaryCalls: [UnaryCall] = []
     private var events: [StreamEvent] = []
     private var cancellations: [StreamID] = []
-    /// Calls that have something to write.
+    /// The calls that have output to write in the next iteration.
     private var writers: [GatewayCall] = []
     private var drained: [GatewayCall] = []
-    /// All calls, from their first byte to their last.
+    /// All calls that may hold memory, from the first byte of their request to the last byte of their response.
     var holders: [StreamID: GatewayCall] = [:]
     private var isScheduled = false
-    /// The server shuts down.
+    /// Whether the server is shutting down.
     private(set) var isDraining = false
 
-    /// The memory of the calls.
+    /// The gateway's share of the memory budget, to which all its calls are charged.
     let memory: MemoryShare
-    /// Buffer for a response before it is sent. It and `printer` serve one call after the other.
+    /// A scratch buffer for the JSON of a response. All calls share this buffer and `printer`, one call at a time.
     var text: [UInt8] = []
     var printer = MessagePrinter(GatewayRoute.catalog)
 
-    /// Whether any call may wait for the member's state, for as long as that takes.
+    /// Whether the member is not serving clients now, so that any call may be held back indefinitely.
     var mayHoldCalls: Bool { !service.member.servesClients }
 
-    /// - Parameter service: serves the calls of this gateway only.
+    /// - Parameter service: a service that is used by this gateway only.
     init(eventLoop: any EventLoop, service: CallService<Gateway>, limits: Limits) {
         self.eventLoop = eventLoop
         self.service = service
@@ -82,7 +82,7 @@ final class Gateway: CallConnection {
     var metrics: CallCounters { service.metrics }
     var observation: CallObservation? { service.observation }
 
-    /// Ends streams; other calls finish.
+    /// Begins the shutdown: ends the streaming calls, and lets the other calls finish.
     func drain() {
         isDraining = true
         service.drain()
@@ -92,10 +92,11 @@ final class Gateway: CallConnection {
 
     // MARK: Requests
 
-    /// Takes a request whose path ``GatewayRoute/isInside(_:)``: a POST with JSON, or for a stream of events a GET with
-    /// the JSON as the parameter `request`, because browsers' `EventSource` sends nothing else.
-    /// - Parameter headers: of the response, whatever it is.
-    /// - Returns: what takes the request's body; nil when the response has been sent.
+    /// Begins a call for a request whose path satisfies ``GatewayRoute/isInside(_:)``. The request is a POST with a
+    /// JSON body. For server-sent events it may also be a GET with the JSON in the query parameter `request`, because a
+    /// browser's `EventSource` can send nothing else.
+    /// - Parameter headers: the headers to add to the response, whether the call succeeds or fails.
+    /// - Returns: the call that takes the request's body, or nil if an error response has already been sent.
     func begin(
         _ request: HTTPRequest, headers: HTTPHeaders, response: any HTTPResponseWriter
     ) -> GatewayCall? {
@@ -155,7 +156,8 @@ final class Gateway: CallConnection {
         schedule()
     }
 
-    /// Notifies the service, unless it has not received the call, or has responded.
+    /// Tells the service that a call is cancelled, unless the service has not received the call or has already
+    /// responded.
     func cancel(_ stream: StreamID) {
         guard calls[stream] != nil else { return }
         cancellations.append(stream)
@@ -164,7 +166,7 @@ final class Gateway: CallConnection {
 
     // MARK: The loop's iterations
 
-    /// Lets a call write with the next iteration.
+    /// Schedules a call to write its output in the next iteration.
     func schedule(_ call: GatewayCall) {
         writers.append(call)
         schedule()
@@ -245,7 +247,7 @@ extension Gateway {
         calls.removeValue(forKey: stream)?.finish(GRPCStatus(code: code, message: message))
     }
 
-    /// What is sent is written with the next iteration anyhow.
+    /// Does nothing, because queued output is written in the gateway's next iteration anyway.
     func flush() {}
 
     func pauseReading(_ stream: StreamID) { calls[stream]?.pauseReading() }

@@ -10,15 +10,16 @@ internal import NIOHTTP1
 /// One call of the gateway: converts the JSON in a request's body to messages, and the services' responses to JSON.
 /// Used on its event loop only.
 ///
-/// The receiver of the request calls ``receive(_:)``, ``endRequest()``, ``becameWritable()`` and ``cancel()``, until
-/// the response has ended.
+/// The HTTP handler that received the request calls ``receive(_:)``, ``endRequest()``, ``becameWritable()`` and
+/// ``cancel()``, until the response has ended.
 final class GatewayCall {
     /// The format of the messages of a streamed response.
     enum Framing {
-        /// One on each line.
+        /// Each message is one line of JSON.
         case lines
-        /// Server-sent events: <https://html.spec.whatwg.org/multipage/server-sent-events.html>. A watch continues
-        /// behind a revision if the client has received all events up to it.
+        /// Each message is a server-sent event: <https://html.spec.whatwg.org/multipage/server-sent-events.html>.
+        /// `after` is the revision up to which a reconnecting client has received all events; its watch resumes after
+        /// that revision.
         case events(after: Int64?)
 
         fileprivate var isEvents: Bool { if case .events = self { true } else { false } }
@@ -27,17 +28,19 @@ final class GatewayCall {
         fileprivate var suffix: String { isEvents ? "\n\n" : "\n" }
     }
 
-    /// A larger response is written in pieces.
+    /// The size in bytes above which a unary response is written in pieces.
     private static let pieceBytes = 128 << 10
-    /// The same for the messages of streams: some clients take each chunk of the body for a whole message.
+    /// The size in bytes above which a streamed message is written in pieces. It is large, because some clients take
+    /// each chunk of the body for a whole message.
     private static let streamPieceBytes = 4 << 20
-    /// Bytes that are written before other connections are served.
+    /// The number of bytes that a call writes before it yields to other connections.
     private static let burstBytes = 512 << 10
 
     /// Identifies the call within the gateway.
     let stream: StreamID
     let route: GatewayRoute
-    /// Read at the start: a change is audited even if its client has gone.
+    /// The client's address. It is read at the start of the call, because a write is audited even if its client has
+    /// gone.
     let remoteAddress: SocketAddress?
     private let metadata: CallMetadata
     private let deadline: NIODeadline?
@@ -48,42 +51,42 @@ final class GatewayCall {
     private let headers: HTTPHeaders
     private let framing: Framing
 
-    /// The message of a unary call, as far as received.
+    /// The part of a unary call's JSON body that has been received so far.
     private var body = ByteBuffer()
-    /// The messages received, where the client may send many.
+    /// The received JSON of a client-streaming call, or nil for a call with only one request.
     private var messages: JSONSequence?
     private var hasRequestEnded = false
-    /// The position of a browser's watch.
+    /// The state that lets a browser resume its watch after a reconnect.
     private var position = WatchPosition()
     private var isPaused = false
-    /// The call has been passed to the services.
+    /// Whether the call has been passed to the service.
     private(set) var isHandedOver = false
 
-    /// The length of the response's only message, if that comes in pieces.
+    /// The total length of the response's only message, if the service sends that message in pieces.
     private var messageBytes: Int?
     /// The message or piece that is being written.
     private var current: ArraySlice<UInt8>?
-    /// The position in that message; nil at its start.
+    /// The printer's state inside a partly written message, or nil at the start of a message.
     private var printer: MessagePrinter?
-    /// The messages or pieces after it.
+    /// The messages or pieces that are queued after `current`.
     private var waiting: ArraySlice<ArraySlice<UInt8>> = []
     private var hasBegun = false
     /// The final status, once it is known.
     private var outcome: GRPCStatus?
-    /// The service must be notified when everything has been sent.
+    /// Whether the service must be notified once all queued output has been sent.
     private var awaitsDrained = false
     private var isOver = false
 
-    /// The call is a client of its own, with one stream.
+    /// The call's memory account. Each call counts as a separate client with one stream.
     private var account: ClientAccount {
         didSet { gateway.memory.add(account.held - exchange(&counted, with: account.held)) }
     }
     private var counted: Holdings = Holdings()
-    /// Bytes in memory: text of its request, and messages of its response.
+    /// The bytes that the call holds in memory: the JSON of its request, and the messages of its response.
     private var held: (input: Int, output: Int) = (0, 0) {
         didSet { count(moved: held.output == 0 ? max(0, held.input - oldValue.input) : 0) }
     }
-    /// The text of the last write, while the connection has not taken it.
+    /// The size of the last write, for as long as the connection has not sent it.
     private var unsentBytes: Int = 0
 
     init(
@@ -109,7 +112,7 @@ final class GatewayCall {
         account.update(0, input: held.input, output: held.output + unsentBytes, moved: moved, at: now)
     }
 
-    /// Counts output, or else its refusal.
+    /// Charges `bytes` of output to the memory account. If they do not fit, counts a refusal and returns false.
     private func queue(_ bytes: Int) -> Bool {
         let fits: Bool = account.queue(bytes, in: 0, gateway.memory.level)
         if fits { held.output += bytes } else { gateway.refused(.responseMemory) }
@@ -120,7 +123,7 @@ final class GatewayCall {
 
     func stalledBytes(_ level: MemoryLevel) -> Int { account.stalled(level, at: now).bytes }
 
-    /// To be called once, before anything else.
+    /// Registers the call with the gateway and starts its deadline. Call this once, before any other method.
     func open(as method: Method) {
         gateway.holders[stream] = self
         if let deadline {
@@ -133,7 +136,7 @@ final class GatewayCall {
             StreamingCall(stream: stream, method: method.rawValue, deadline: deadline, metadata: metadata), self)
     }
 
-    /// The client has disconnected, or cancels the call.
+    /// Ends the call because the client has disconnected or cancelled it.
     func cancel() {
         guard !isOver else { return }
         close()
@@ -194,7 +197,7 @@ extension GatewayCall {
         }
     }
 
-    /// The body has ended.
+    /// Handles the end of the request's body. A unary call is parsed and submitted now.
     func endRequest() {
         guard !isOver, !hasRequestEnded else { return }
         hasRequestEnded = true
@@ -270,15 +273,15 @@ extension GatewayCall {
 // MARK: The response
 
 extension GatewayCall {
-    /// See ``ServerConnection/reserve(_:for:)``.
+    /// Reserves memory for the call's next messages; see ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int) -> Bool { isOver || account.reserve(bytes, for: 0, gateway.memory.level) }
 
-    /// See ``ServerConnection/hold(_:for:)``.
+    /// Charges the call for bytes that are already in memory; see ``ServerConnection/hold(_:for:)``.
     func hold(_ bytes: Int) {
         if !isOver { account.hold(bytes, for: 0) }
     }
 
-    /// The service's next message. It is written with the gateway's next iteration.
+    /// Queues the service's next message, which is written in the gateway's next iteration.
     func send(_ message: ArraySlice<UInt8>) {
         guard !isOver, outcome == nil else { return }
         guard queue(message.count) else { return refuse(.tooManyQueuedBytes) }
@@ -286,21 +289,21 @@ extension GatewayCall {
         awaitsDrained = true
     }
 
-    /// A piece of the response's only message, of which `left` bytes follow.
+    /// Queues a piece of the response's only message. `left` is the number of bytes that follow this piece.
     func send(piece: ArraySlice<UInt8>, left: Int) {
         if messageBytes == nil { messageBytes = piece.count + left }
         send(piece)
     }
 
-    /// The end of the service's response.
-    /// - Parameter message: the only one of a unary call, unless it has come in pieces.
+    /// Ends the response with the service's final status.
+    /// - Parameter message: the response of a unary call, unless that has already been sent in pieces.
     func finish(_ status: GRPCStatus, _ message: ArraySlice<UInt8>? = nil) {
         guard !isOver, outcome == nil else { return }
         timer?.cancel()
         timer = nil
         outcome = status
         if let message {
-            // A small one is written at once.
+            // A small response is written at once, so it is accepted even if memory is scarce.
             if message.count < Self.pieceBytes { hold(max(1, message.count)) }
             guard queue(message.count) else {
                 outcome = .tooManyQueuedBytes
@@ -308,14 +311,14 @@ extension GatewayCall {
             }
             current = message
         } else if status.code != GRPCStatus.ok {
-            // A message that has been written in part is completed.
+            // After an error, queued messages are dropped, but a partly written message is completed.
             waiting = []
             if printer == nil { current = nil }
         }
         write()
     }
 
-    /// The client's connection is writable again.
+    /// Resumes writing. Called when the client's connection is writable again.
     func becameWritable() {
         if current != nil || awaitsDrained { gateway.schedule(self) }
     }
@@ -325,7 +328,7 @@ extension GatewayCall {
         var written = 0
         while !isOver, current != nil, written < Self.burstBytes, response.isWritable || !hasBegun {
             do { written += try writePiece() } catch {
-                // A service has encoded an invalid message.
+                // The service has produced an invalid protobuf message, so the response cannot be completed.
                 response.abort()
                 return close()
             }
@@ -346,7 +349,7 @@ extension GatewayCall {
         }
     }
 
-    /// - Returns: the number of bytes written.
+    /// Converts the next piece of the current message to JSON and writes it. Returns the number of bytes written.
     private func writePiece() throws(WireError) -> Int {
         guard let message = current else { return 0 }
         let isStream = route.messages.isServerStream
@@ -379,7 +382,8 @@ extension GatewayCall {
         return piece.readableBytes
     }
 
-    /// A slice keeps the elements that it has dropped, so their bytes are released first.
+    /// Removes and returns the next queued message. Its slot is cleared first, because an `ArraySlice` keeps the
+    /// elements that it has dropped alive.
     private func takeWaiting() -> ArraySlice<UInt8>? {
         guard let first = waiting.indices.first else { return nil }
         defer { waiting.removeFirst() }
@@ -405,7 +409,7 @@ extension GatewayCall {
             begin()
             response.end()
         } else if printer != nil {
-            // No error can follow a part of a message.
+            // An error cannot be appended to a partly written message, so abort the response.
             response.abort()
         } else if hasBegun {
             response.write(ByteBuffer(string: framing.prefix + status.jsonResult + framing.suffix))
@@ -419,7 +423,7 @@ extension GatewayCall {
 
 extension HTTPResponseWriter {
     /// Sends a failure as the whole response.
-    /// - Parameter httpStatus: nil for the one that stands for gRPC's code.
+    /// - Parameter httpStatus: the HTTP status, or nil to derive it from the gRPC code.
     func respond(
         _ status: GRPCStatus, as httpStatus: HTTPResponseStatus? = nil, isStream: Bool, _ headers: HTTPHeaders
     ) {

@@ -7,9 +7,9 @@ internal import NIOHTTP1
 struct GatewayHeaders {
     private(set) var authorization: String?
     private(set) var accept: String?
-    /// The `id` of the last server-sent event that a browser has received, when it connects again.
+    /// The `Last-Event-ID` header, in which a reconnecting browser names the last server-sent event that it received.
     private(set) var lastEventID: String?
-    /// `Grpc-Timeout`, as sent.
+    /// The unparsed value of the `Grpc-Timeout` header.
     private(set) var timeout: String?
     private(set) var token: String?
     private(set) var requiresLeader: String?
@@ -18,10 +18,10 @@ struct GatewayHeaders {
 
     private static let metadataPrefix = "grpc-metadata-"
 
-    /// Of repeated headers the first counts.
+    /// Extracts the gateway's headers from a request. If a header is repeated, its first value is used.
     init(_ headers: HTTPHeaders) {
         for (name, value) in headers {
-            // The length alone rules out most other headers.
+            // Compare the name's length first, because that alone rules out most other headers.
             switch name.utf8.count {
             case 6 where Self.isEqual(name, "accept"): accept = accept ?? value
             case 12 where Self.isEqual(name, "grpc-timeout"): timeout = timeout ?? value
@@ -46,17 +46,17 @@ struct GatewayHeaders {
         }
     }
 
-    /// - Parameter known: ASCII in lower case.
+    /// Compares a header name with `known`, ignoring case. `known` must be lowercase ASCII.
     private static func isEqual(_ name: some StringProtocol, _ known: String) -> Bool {
         name.utf8.elementsEqual(known.utf8) { byte, expected in
             byte == expected || (UInt8(ascii: "A")...UInt8(ascii: "Z") ~= byte && byte | 0x20 == expected)
         }
     }
 
-    /// The metadata of a request without any.
+    /// The shared metadata of all requests that have no metadata headers.
     private static let noMetadata = CallMetadata(throughGateway: true)
 
-    /// For the services, as if a gRPC client had sent it.
+    /// The headers as call metadata for the services, as if a gRPC client had sent them.
     var metadata: CallMetadata {
         guard
             authorization != nil || token != nil || requiresLeader != nil || clientAPIVersion != nil

@@ -2,31 +2,31 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import MartletProtoJSON
 
-/// A path of the gateway, and the RPC that it stands for.
+/// Maps one HTTP path of the JSON gateway to the gRPC method that serves it.
 struct GatewayRoute: Sendable {
-    /// Such as `/v3/kv/range`.
+    /// The HTTP path, such as `/v3/kv/range`.
     var path: String
-    /// Such as `/etcdserverpb.KV/Range`.
+    /// The gRPC path, such as `/etcdserverpb.KV/Range`.
     var rpc: String
-    /// The types of the messages, and which side sends many.
+    /// The RPC's request and response types, and whether each side streams.
     var messages: MessageCatalog.Method
-    /// Nil when this server does not have the RPC.
+    /// The method that serves the RPC, or nil if this server does not implement it.
     var method: Method?
 
     /// Whether a call may last until its client ends it: a stream, or a lock that others hold.
     var mayWait: Bool { messages.isServerStream || method?.isComposed ?? false }
 
-    /// The error where ``method`` is nil.
+    /// The error to respond with if ``method`` is nil.
     var unknownMethod: GRPCStatus {
         let parts = rpc.split(separator: "/")
         return GRPCStatus(.unimplemented, "unknown method \(parts[1]) for service \(parts[0])")
     }
 
-    /// All messages that requests and responses are made of.
+    /// The definitions of all message types that the gateway's requests and responses contain.
     static let catalog = MessageCatalog(
         ServiceDefinitions.files, services: Set(table.map { String($0.rpc.prefix { $0 != "/" }) }))
 
-    /// In the order of the table.
+    /// All routes, in the order of `table`.
     static let all: [GatewayRoute] = table.map { path, name in
         let rpc = "/\(name)"
         guard let messages = catalog.methods[rpc] else { preconditionFailure("no definition of \(rpc)") }
@@ -34,7 +34,7 @@ struct GatewayRoute: Sendable {
             path: "/v3/\(path)", rpc: rpc, messages: messages, method: Method.allCases.first { $0.path == rpc })
     }
 
-    /// By path, also in the older spelling with `/v3beta/`.
+    /// The routes by HTTP path, including the older paths under `/v3beta/`.
     static let byPath: [String: GatewayRoute] = {
         var routes: [String: GatewayRoute] = [:]
         for route in all {
@@ -44,10 +44,10 @@ struct GatewayRoute: Sendable {
         return routes
     }()
 
-    /// Whether a path belongs to the gateway, known or not.
+    /// Returns whether a path is under the gateway's prefixes, even if no route has that path.
     static func isInside(_ path: some StringProtocol) -> Bool { path.hasPrefix("/v3/") || path.hasPrefix("/v3beta/") }
 
-    /// What follows `/v3/`, and the RPC. The health service and `RangeStream` have no path, as in etcd.
+    /// Each route's path after `/v3/`, and its RPC. As in etcd, the health service and `RangeStream` have no route.
     private static let table: [(path: String, rpc: String)] = [
         ("kv/range", "etcdserverpb.KV/Range"),
         ("kv/put", "etcdserverpb.KV/Put"),
@@ -104,6 +104,6 @@ struct GatewayRoute: Sendable {
 }
 
 extension Method {
-    /// Its path in the gateway; nil if it has none.
+    /// The method's HTTP path in the JSON gateway, or nil if it has none.
     package var gatewayPath: String? { GatewayRoute.all.first { $0.method == self }?.path }
 }

@@ -4,22 +4,23 @@ internal import NIOCore
 /// Splits the body of a request into its consecutive JSON objects, with or without white space between them, as they
 /// arrive.
 struct JSONSequence {
-    /// Received bytes that have not been returned.
+    /// The received bytes that ``next()`` has not returned yet.
     private var bytes = ByteBuffer()
-    /// How many of them have been scanned: a part of one object.
+    /// The number of bytes at the start of `bytes` that have been scanned. They are the start of one incomplete object.
     private var seen = 0
-    /// Arrays and objects that are open there.
+    /// The number of arrays and objects that are open at the scan position.
     private var depth = 0
     private var isInString = false
     private var isEscaped = false
 
-    /// Bytes that wait for more of their object, or to be handed out.
+    /// The number of buffered bytes that ``next()`` has not returned yet.
     var count: Int { bytes.readableBytes }
 
     mutating func append(_ more: ByteBuffer) { bytes.writeImmutableBuffer(more) }
 
-    /// The next object, if it is complete; its content is not validated. O(bytes received since).
-    /// - Throws: when there is something else between the objects.
+    /// Returns the next object, or nil if it is not complete yet. The object's content is not validated. O(bytes
+    /// received since the last call).
+    /// - Throws: if there is anything but white space between the objects.
     mutating func next() throws(JSONError) -> ByteBuffer? {
         let end = try findEnd()
         guard let end else { return nil }
@@ -29,7 +30,7 @@ struct JSONSequence {
         return object
     }
 
-    /// Nothing but white space is left.
+    /// Whether the scanned input ends between two objects, and not inside one.
     var isAtEnd: Bool { depth == 0 && !isInString }
 
     private mutating func findEnd() throws(JSONError) -> Int? {

@@ -4,7 +4,7 @@ internal import MartletProtoJSON
 /// Describes the gateway for client generators and other tools, based on its routes and the definitions of its
 /// messages: <https://spec.openapis.org/oas/v3.0.3>.
 enum OpenAPIDocument {
-    /// - Parameter version: of etcd's API.
+    /// Returns the OpenAPI document as JSON. `version` is the version of etcd's API that it describes.
     static func text(version: String) -> String {
         #"{"openapi":"3.0.3","info":{"title":"etcd API","version":"\#(version)"},"# + content.dropFirst()
     }
@@ -67,7 +67,7 @@ enum OpenAPIDocument {
         ])
     }
 
-    /// Unique: some RPCs have two paths.
+    /// Returns a unique operation ID for a route. The ID is made from the path, because some RPCs have two paths.
     private static func operationID(_ route: GatewayRoute) -> String {
         route.path.dropFirst("/v3/".count).map { $0.isLetter ? String($0) : "_" }.joined()
     }
@@ -82,12 +82,12 @@ enum OpenAPIDocument {
         .object([.init("description", .string(description)), .init("content", .object(content))])
     }
 
-    /// What ``GRPCStatus/jsonBody`` writes.
+    /// The schema of the error that ``GRPCStatus/jsonBody`` writes.
     private static let errorBody = object([
         ("error", simple("string")), ("code", simple("integer", format: "int32")), ("message", simple("string")),
     ])
 
-    /// What ``GRPCStatus/jsonResult`` writes.
+    /// The schema of the error that ``GRPCStatus/jsonResult`` writes.
     private static let errorResult = object([
         (
             "error",
@@ -99,7 +99,7 @@ enum OpenAPIDocument {
         )
     ])
 
-    /// An object that has all of these properties.
+    /// Returns the schema of an object in which all the given properties are required.
     private static func object(_ properties: [(name: String, schema: JSON)]) -> JSON {
         .object([
             .init("type", .string("object")),
@@ -116,7 +116,7 @@ enum OpenAPIDocument {
         .object([.init("$ref", .string("#/components/schemas/\(name)"))])
     }
 
-    /// Those of all messages and enums that the routes need, by name.
+    /// The schemas of all messages and enums that the routes use, by name.
     private static let schemas: JSON = {
         var schemas: [String: JSON] = [:]
         var waiting = GatewayRoute.all.flatMap { [$0.messages.request, $0.messages.response] }

@@ -1,15 +1,15 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The position of a browser in a watch. Its server-sent events have revisions as their IDs, and it sends the last one
-/// when it connects again after a failure, so that it misses nothing. That works for one watch in a request.
+/// Lets a browser resume a watch without missing events. Each server-sent event has a revision as its ID, and the
+/// browser sends the last ID when it reconnects. This works only for a request with a single watch.
 struct WatchPosition {
-    /// The watch starts with new events.
+    /// Whether the watch starts at the current revision, because its request has no start revision.
     private var startsNow = false
 
-    /// Processes the request for a watch.
-    /// - Parameter revision: the last one that the browser has received; the watch begins behind it.
-    /// - Returns: the request for the services.
+    /// Adjusts the start revision of a request that creates a watch.
+    /// - Parameter revision: the last revision that the browser has received. The watch begins after it.
+    /// - Returns: the encoded request to pass to the service.
     mutating func request(_ message: [UInt8], after revision: Int64?) -> [UInt8] {
         guard var request = try? Etcdserverpb_WatchRequest(serializedBytes: message),
             case .createRequest(var create) = request.requestUnion
@@ -20,7 +20,8 @@ struct WatchPosition {
         return (try? request.serializedBytes()) ?? message
     }
 
-    /// The revision up to which all events have been sent with a response; nil if it does not say.
+    /// Returns the revision up to which the client has all events once it receives `response`, or nil if the response
+    /// does not establish one.
     func revision(of response: ArraySlice<UInt8>) -> Int64? {
         guard let response = try? Etcdserverpb_WatchResponse(serializedBytes: Array(response)), !response.fragment,
             !response.canceled, !response.created || startsNow

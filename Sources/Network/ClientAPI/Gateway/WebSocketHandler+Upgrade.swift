@@ -4,12 +4,14 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOWebSocket
 
-// The handshake of RFC 6455 section 4.2, on any request of a connection: proxies take one from their pool for it.
+// This extension performs the WebSocket handshake (RFC 6455 section 4.2). Any request on a connection may upgrade it,
+// not only the first, because proxies take the connection for a WebSocket from their pool.
 extension WebSocketHandler {
-    /// Scripts cannot set headers, so the token is the second of two protocols that they request.
+    /// The subprotocol that announces a token. Browser scripts cannot set headers on a WebSocket, so they request two
+    /// subprotocols: this one, and then the token.
     private static let tokenProtocol: Substring = "Bearer"
 
-    /// Whether a request turns its connection into a WebSocket. Any other one is served as an ordinary request.
+    /// Returns whether a request upgrades its connection to a WebSocket. Other requests are served as ordinary HTTP.
     static func accepts(_ head: HTTPRequestHead, _ routes: HTTPRoutes, isSecure: Bool) -> Bool {
         func lists(_ name: String, _ token: String) -> Bool {
             head.headers[canonicalForm: name].contains { $0.lowercased() == token }
@@ -20,7 +22,7 @@ extension WebSocketHandler {
             head.headers.first(name: "Content-Length") ?? "0" == "0", !head.headers.contains(name: "Transfer-Encoding")
         else { return false }
         let request: HTTPRequest = request(head, isSecure)
-        // Another call would only begin with the end of its request.
+        // Only streaming RPCs can upgrade. A unary call would not begin until the end of its request.
         return GatewayRoute.byPath[String(request.path)]?.messages.isServerStream == true
             && routes.endpoints.gatewayHeaders(for: request) != nil
     }
@@ -54,7 +56,7 @@ extension WebSocketHandler {
         }.whenFailure { _ in channel.close(promise: nil) }
     }
 
-    /// The request that the WebSocket's texts are the body of.
+    /// Returns the equivalent POST request, whose body is the WebSocket's messages.
     private static func request(_ head: HTTPRequestHead, _ isSecure: Bool) -> HTTPRequest {
         var headers: HTTPHeaders = head.headers
         let protocols: [Substring] = headers[canonicalForm: "Sec-WebSocket-Protocol"]

@@ -4,8 +4,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import NIOWebSocket
 
-/// One streamed call of the gateway over a WebSocket (RFC 6455): requests come as text, and each result goes out as a
-/// text of its own. Used on the channel's event loop only.
+/// Serves one streaming call of the gateway over a WebSocket (RFC 6455). Requests arrive as text messages, and each
+/// result is sent as a separate text message. Used on the channel's event loop only.
 final class WebSocketHandler: ChannelDuplexHandler {
     typealias InboundIn = WebSocketFrame
     typealias OutboundIn = WebSocketFrame
@@ -16,7 +16,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private var context: ChannelHandlerContext?
     private var call: GatewayCall?
     private var reads = PausableReads()
-    /// A part of a result has been sent.
+    /// Whether a result has been sent in part, so that the next frame is a continuation frame.
     private var isInMessage = false
     private var hasSentClose = false
 
@@ -43,14 +43,14 @@ final class WebSocketHandler: ChannelDuplexHandler {
         context = nil
     }
 
-    // MARK: The client's texts
+    // MARK: The client's messages
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let frame = unwrapInboundIn(data)
         switch frame.opcode {
         case .text, .binary, .continuation:
             call?.receive(frame.unmaskedData)
-            // Some calls take only one request.
+            // For an RPC that takes only one request, the first complete message ends the request.
             if frame.fin, call?.route.messages.isClientStream == false { call?.endRequest() }
         case .ping: send(.pong, frame.unmaskedData)
         case .connectionClose:
@@ -75,7 +75,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // Another handler reports the error to the client, and closes.
+        // Another handler reports WebSocket protocol errors to the client and closes the connection.
         if !(error is NIOWebSocketError) { context.close(promise: nil) }
     }
 
@@ -102,16 +102,16 @@ extension WebSocketHandler: HTTPResponseWriter {
     var channel: (any Channel)? { context?.channel }
     var isWritable: Bool { context?.channel.isWritable ?? false }
 
-    /// The status is part of the body, too.
+    /// Sends the body as one text message and closes. The HTTP status is dropped, because the body also has the status.
     func respond(_ status: HTTPResponseStatus, _ headers: HTTPHeaders, _ body: ByteBuffer) {
         send(.text, body)
         end()
     }
 
-    /// The client has had its headers.
+    /// Does nothing, because the client already received headers in the WebSocket handshake.
     func begin(_ status: HTTPResponseStatus, _ headers: HTTPHeaders) {}
 
-    /// Each line is a text.
+    /// Sends each line of the response as one text message.
     func write(_ piece: ByteBuffer) {
         var rest = piece
         while rest.readableBytes > 0 {

@@ -1,30 +1,31 @@
 internal import Base
 internal import NIOHTTP1
 
-/// Access rules for HTTP: the allowed names of the server, against DNS rebinding, and the allowed origins of pages
-/// whose scripts send requests, against foreign pages.
+/// The access rules for HTTP requests. The allowed host names protect against DNS rebinding, and the allowed origins
+/// protect against scripts on foreign web pages.
 package struct AccessControl: Sendable {
-    /// The only names under which any request is served without TLS; empty if there is no such list.
+    /// The only host names under which requests are served without TLS. If the set is empty, this check is off.
     private let hosts: Set<String>
-    /// The names under which pages are served without TLS, besides addresses, in lower case; nil for all.
+    /// The lowercase host names under which web pages may call without TLS, besides IP addresses. Nil allows all names.
     private let namesForPages: Set<String>?
-    /// The origins that may call besides the server's own; nil for all.
+    /// The origins that may call the server besides its own. Nil allows all origins.
     private let origins: Set<String>?
 
-    /// `*` in a list allows all.
+    /// Creates the rules. A `*` in `hosts` or `origins` allows everything.
     /// - Parameters:
-    ///   - hosts: `--host-whitelist`.
-    ///   - origins: `--cors`.
+    ///   - hosts: the value of `--host-whitelist`.
+    ///   - origins: the value of `--cors`.
     ///   - advertisedNames: the hosts of the member's own URLs.
     package init(hosts: [String], origins: [String], advertisedNames: [String] = []) {
         self.hosts = hosts.contains("*") ? [] : Set(hosts)
         self.origins = origins.contains("*") ? nil : Set(origins)
-        // If every page may call, none gains anything by a rebound name.
+        // If every origin is allowed anyway, a page gains nothing from DNS rebinding.
         let allowsAll: Bool = hosts.contains("*") || origins.contains("*")
         namesForPages = allowsAll ? nil : Set((hosts + advertisedNames + ["localhost"]).map(Self.canonical))
     }
 
-    /// The response to a request that is not processed further: a foreign host name or origin, or `OPTIONS`.
+    /// Returns the response to a request that must not be routed: one with a foreign host name or origin, or an
+    /// `OPTIONS` request. Returns nil for all other requests.
     package func intercept(_ request: HTTPRequest) -> HTTPResponse? {
         let isUnlisted: Bool = !request.isSecure && !hosts.isEmpty && !hosts.contains(Self.hostName(of: request))
         if isUnlisted || Self.concernsPages(request) && mayBeRebound(request) {
@@ -39,9 +40,10 @@ package struct AccessControl: Sendable {
         return request.method == "OPTIONS" ? mark(HTTPResponse(200, [:], ""), request) : nil
     }
 
-    /// Whether the request may be that of a foreign page which has pointed its own name at this server.
+    /// Returns whether the request may come from a foreign page that has pointed its own DNS name at this server.
     func mayBeRebound(_ request: HTTPRequest) -> Bool {
-        // A browser always names a host, and lets no script set a header that begins with `Sec-`.
+        // A browser always sends `Host`, and lets no script set a `Sec-` header, so these checks exempt only other
+        // clients.
         guard let namesForPages, !request.isSecure, request.host != nil,
             !request.headers.contains(name: "Sec-Martlet-Tool")
         else { return false }
@@ -49,8 +51,9 @@ package struct AccessControl: Sendable {
         return !IPAddress.isValid(name) && !namesForPages.contains(Self.canonical(name))
     }
 
-    /// A page's `GET` for its own origin has no `Origin`, so all that shows keys on a `GET` counts: the console, its
-    /// endpoints, and the gateway's server-sent events.
+    /// Returns whether a request needs the check against DNS rebinding. A page's `GET` to its own origin has no
+    /// `Origin` header, so everything that shows keys on a `GET` is included: the console, its endpoints, and the
+    /// gateway's server-sent events.
     private static func concernsPages(_ request: HTTPRequest) -> Bool {
         request.origin != nil || request.path.hasPrefix("/console") || request.path.hasPrefix("/martlet/v1/")
             || request.method == "GET" && !request.values(of: "request").isEmpty
@@ -83,7 +86,8 @@ package struct AccessControl: Sendable {
     /// The headers that let a page of an allowed origin read the response to its request.
     func headers(for request: HTTPRequest) -> HTTPHeaders {
         guard let origins else { return Self.openToAll }
-        // Other clients than browsers get the headers that etcd gives them. No page can use a response to those.
+        // Clients that are not browsers get the same CORS headers as from etcd. That is safe, because no foreign page
+        // can use the response to a request without `Origin`.
         if origins.isEmpty, request.origin == nil { return Self.openToAll }
         guard let own = request.origin, origins.contains(own) else { return [:] }
         return Self.headers(allowing: own)
@@ -99,7 +103,7 @@ package struct AccessControl: Sendable {
         ]
     }
 
-    /// Without the port; an IPv6 address without its brackets.
+    /// Returns the request's host without the port, and without the brackets around an IPv6 address.
     private static func hostName(of request: HTTPRequest) -> String {
         let host: String = request.host ?? ""
         if host.hasPrefix("["), let end = host.firstIndex(of: "]") {

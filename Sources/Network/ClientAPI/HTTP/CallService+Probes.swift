@@ -4,7 +4,7 @@ package import MartletMemberCore
 package import NIOCore
 internal import Platform
 
-// The requests of the HTTP endpoints to the member.
+// This extension makes the requests to the member that the health and metrics endpoints need.
 extension CallService: MemberProbe {
     package func probe(linearizable: Bool) -> EventLoopFuture<EtcdError?> {
         let promise = eventLoop.makePromise(of: EtcdError?.self)
@@ -23,7 +23,7 @@ extension CallService: MemberProbe {
 
     package func statistics() -> EventLoopFuture<MemberStatistics?> {
         let promise = eventLoop.makePromise(of: MemberStatistics?.self)
-        // A member that stops with the request in its mailbox never responds; the first of the two results counts.
+        // A member that stops with the request in its mailbox never responds, so a timeout races with the response.
         let timeout = eventLoop.scheduleTask(in: limits.probeTimeout) { promise.succeed(nil) }
         let bound = NIOLoopBound((promise: promise, timeout: timeout), eventLoop: eventLoop)
         let eventLoop = self.eventLoop

@@ -4,8 +4,8 @@ internal import MartletUsage
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Serves one HTTP/1.1 connection, one request after the other: those for the gateway while they arrive, the others
-/// when they have ended, without their bodies.
+/// Serves one HTTP/1.1 connection, one request at a time. A gateway request is processed while its body arrives. Any
+/// other request is answered once it has ended, and its body is ignored.
 ///
 /// Used on the channel's event loop only.
 final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
@@ -13,11 +13,11 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     typealias OutboundIn = HTTPServerResponsePart
     typealias OutboundOut = HTTPServerResponsePart
 
-    /// A connection without traffic for so long is closed, unless its client waits for a response.
+    /// The idle time after which a connection is closed, unless its client is waiting for a response.
     private static let idleLimit = TimeAmount.minutes(5)
 
-    /// Go's reverse proxy cuts a streamed response that begins before it has seen the end of the request's body
-    /// (golang/go#40747).
+    /// The delay before the first flush of a response to a proxied request. Go's reverse proxy cuts off a streamed
+    /// response that begins before the proxy has seen the end of the request's body (golang/go#40747).
     private static let proxyDelay = TimeAmount.milliseconds(3)
 
     private let routes: HTTPRoutes
@@ -25,27 +25,29 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     private var context: ChannelHandlerContext?
 
     private var exchange = HTTPRoutes.Exchange.none
-    // Of the last request.
+    // The following properties describe the latest request.
     private var version = HTTPVersion.http1_1
     private var isHead = false
     private var keepsAlive = true
     private var hasRequestEnded = false
-    /// The request has come through a proxy, and its response has not begun.
+    /// Whether the next flush must wait for `proxyDelay`: the request came through a proxy, and nothing is flushed yet.
     private var delaysFlush = false
-    /// The connection closes once the last request has ended: a client that still sends would lose the response.
+    /// Whether to close the connection when the current request ends. Closing earlier could make a client that is still
+    /// sending lose the response.
     private var closesBehindRequest = false
 
-    /// When the last response ended.
+    /// The time at which the last response ended.
     private var lastResponse = NIODeadline.uptimeNanoseconds(0)
 
     private var reads = PausableReads()
 
-    /// Completes the pipeline of a connection whose bytes are HTTP/1.
-    /// - Parameter routes: those of the channel's event loop.
+    /// Adds the handlers for HTTP/1 to a connection's pipeline.
+    /// - Parameter routes: the routes of the channel's event loop.
     static func install(on channel: any Channel, _ routes: HTTPRoutes) throws {
         channel.enableTCPKeepalive()
         let pipeline = channel.pipeline.syncOperations
-        // Responses are recorded here: the handler would make a promise for each write.
+        // The idle handler tracks only reads, because it would allocate a promise for each write. `lastResponse` tracks
+        // the writes instead.
         try pipeline.addHandler(IdleStateHandler(readTimeout: idleLimit))
         let isSecure = TLSPeer.isSecure(channel)
         try pipeline.addHTTP1Requests { WebSocketHandler.accepts($0, routes, isSecure: isSecure) }
@@ -124,19 +126,19 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         } else if event as? ChannelEvent == .inputClosed, case .call(let call) = exchange,
             call.route.mayWait || routes.gateway?.mayHoldCalls ?? false
         {
-            // A client that has only closed its sending side looks like one that has gone. It still gets the responses
-            // of calls that do not wait.
+            // A half-closed client cannot be told from one that has gone, so close the connection if the call may wait
+            // for long. The client still gets the responses to calls that do not wait.
             context.close(promise: nil)
         } else if event as? ChannelEvent == .inputClosed, case .endpoint(let request) = exchange,
             request.path == KeyUsage.path
         {
-            // Likewise, since a scan may take seconds.
+            // Also treat a half-closed client as gone during a usage scan, which may take seconds.
             context.close(promise: nil)
         }
         context.fireUserInboundEventTriggered(event)
     }
 
-    /// The client has disconnected, or sent invalid HTTP.
+    /// Closes the connection, because the client has disconnected or sent invalid HTTP.
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }
 
@@ -158,7 +160,7 @@ extension HTTP1Handler: HTTPResponseWriter {
     func begin(_ status: HTTPResponseStatus, _ headers: HTTPHeaders) {
         guard let context else { return }
         var headers = headers
-        // Only the connection's end shows a client of HTTP/1.0 where a body of unknown length ends.
+        // An HTTP/1.0 client can detect the end of a body of unknown length only when the connection closes.
         if version == .http1_0, !headers.contains(name: "Content-Length") { keepsAlive = false }
         if routes.gateway?.isDraining ?? false { keepsAlive = false }
         if !keepsAlive { headers.add(name: "Connection", value: "close") }
@@ -180,7 +182,7 @@ extension HTTP1Handler: HTTPResponseWriter {
 
     func end() {
         guard let context else { return }
-        // The next request may come while the end of this response is being written.
+        // Reset the state first, because the next request may arrive while the end of this response is being written.
         exchange = .none
         lastResponse = context.eventLoop.now
         resumeReading()

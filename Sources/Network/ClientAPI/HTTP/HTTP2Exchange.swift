@@ -7,7 +7,7 @@ internal import MartletUsage
 internal import NIOCore
 internal import NIOHTTP1
 
-/// A request over HTTP/2 that is not gRPC, and its response. Used on its event loop only.
+/// Serves one HTTP/2 request that is not gRPC, and writes its response. Used on its event loop only.
 final class HTTP2Exchange: HTTPResponseWriter {
     private let connection: ServerConnection
     private let stream: StreamID
@@ -18,7 +18,7 @@ final class HTTP2Exchange: HTTPResponseWriter {
     private(set) var isWritable = true
     private var isCancelled = false
     var channel: (any Channel)? { isCancelled ? nil : connection.channel }
-    /// The response has ended.
+    /// Whether the response has ended.
     private(set) var isOver = false
 
     init(
@@ -41,7 +41,7 @@ final class HTTP2Exchange: HTTPResponseWriter {
 
     func endRequest() { routes.end(exchange, self) }
 
-    /// Everything that was written has been sent.
+    /// Resumes writing. Called when the connection has sent everything that was written.
     func drained() {
         isWritable = true
         if case .call(let call) = exchange { call.becameWritable() }
@@ -86,7 +86,7 @@ final class HTTP2Exchange: HTTPResponseWriter {
 
     func abort() {
         leave()
-        // Its status is not sent: the stream is reset.
+        // The gRPC status is not sent on a plain HTTP stream: `fail` resets the stream instead.
         connection.fail(stream, code: GRPCStatus.internal, message: "")
         connection.flush()
     }
@@ -98,10 +98,10 @@ final class HTTP2Exchange: HTTPResponseWriter {
     }
 }
 
-/// The services of one event loop as HTTP/2 connections see them: gRPC's, and for requests that are not gRPC those of
-/// HTTP/1.1. Used on that loop only.
+/// Dispatches the streams of one event loop's HTTP/2 connections: gRPC calls go to the ``CallService``, and other
+/// requests go to the same routes as for HTTP/1.1. Used on that loop only.
 final class HTTP2Services: GRPCService {
-    /// The number of Martlet's own method, behind etcd's.
+    /// The method number of Martlet's own inspection RPC, which follows the numbers of etcd's methods.
     private static let inspection: Int = Method.allCases.count
 
     private let grpc: CallService<ServerConnection>
@@ -147,7 +147,7 @@ final class HTTP2Services: GRPCService {
         if !events.isEmpty { grpc.receive(&events, on: connection) }
     }
 
-    /// - Returns: false for gRPC.
+    /// Handles a stream event if it belongs to a plain HTTP request. Returns false if the stream is a gRPC call.
     private func takes(_ event: StreamEvent, on connection: ServerConnection) -> Bool {
         let key = CallKey(connection: connection.id, stream: event.stream)
         if case .opened(let call) = event, let head = call.request {

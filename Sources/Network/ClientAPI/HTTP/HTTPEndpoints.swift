@@ -6,13 +6,13 @@ package import NIOCore
 internal import NIOHTTP1
 package import Platform
 
-/// The endpoints over HTTP besides the gateway: `/version`, `/health`, `/livez`, `/readyz`, `/metrics`,
-/// `/debug/vars`, `/openapi.json` where there is a gateway, and the console's files.
+/// Serves the HTTP endpoints other than the JSON gateway: `/version`, `/health`, `/livez`, `/readyz`, `/metrics`,
+/// `/debug/vars`, the console's files, and `/openapi.json` if the gateway is on.
 package struct HTTPEndpoints: Sendable {
     package enum Scope: Sendable {
-        /// A client listener: everything, under access control.
+        /// A client listener serves all endpoints, subject to access control.
         case client(AccessControl)
-        /// A metrics listener: metrics and health alone, for everybody.
+        /// A metrics listener serves only metrics and health checks, without access control.
         case metrics
     }
 
@@ -30,8 +30,8 @@ package struct HTTPEndpoints: Sendable {
     private let logger: Logger
 
     /// - Parameters:
-    ///   - hasGateway: whether etcd's API is served as JSON beside them.
-    ///   - threads: for `/debug/pprof/`; nil: there is no such page.
+    ///   - hasGateway: whether the listener also serves etcd's API as JSON.
+    ///   - threads: returns the threads' CPU time for `/debug/pprof/`. If this is nil, that page is not served.
     package init(
         scope: Scope, hasGateway: Bool = false, console: Console? = nil, serverVersion: String, record: HealthRecord,
         processStatistics: @escaping @Sendable () -> ProcessStatistics,
@@ -50,8 +50,8 @@ package struct HTTPEndpoints: Sendable {
         self.logger = logger
     }
 
-    /// Whether the gateway serves a request.
-    /// - Returns: the headers that its response is to have; nil if ``response(to:by:)`` is to be called.
+    /// Decides whether the gateway serves a request.
+    /// - Returns: the headers to add to the gateway's response, or nil if ``response(to:by:)`` must answer the request.
     func gatewayHeaders(for request: HTTPRequest) -> HTTPHeaders? {
         guard hasGateway, case .client(let access) = scope, GatewayRoute.isInside(request.target),
             access.intercept(request) == nil
@@ -59,7 +59,8 @@ package struct HTTPEndpoints: Sendable {
         return access.headers(for: request)
     }
 
-    /// The same for ``InspectionEndpoints``. They show keys to browsers, and so are off where the gateway is.
+    /// Returns the headers to add to the response if ``InspectionEndpoints`` serves the request, and nil otherwise.
+    /// Those endpoints show keys to browsers, so they are off whenever the gateway is off.
     func inspectionHeaders(for request: HTTPRequest) -> HTTPHeaders? {
         guard hasGateway, case .client(let access) = scope,
             InspectionEndpoints.serves(request, hasConsole: console != nil), access.intercept(request) == nil
@@ -67,7 +68,7 @@ package struct HTTPEndpoints: Sendable {
         return access.headers(for: request)
     }
 
-    /// Call on the event loop of `probe`; the future never fails.
+    /// Returns the response to a request, in a future that never fails. Call this on the event loop of `probe`.
     package func response(to request: HTTPRequest, by probe: any MemberProbe) -> EventLoopFuture<HTTPResponse> {
         switch scope {
         case .metrics:
@@ -107,11 +108,11 @@ package struct HTTPEndpoints: Sendable {
         return health(request, probe)
     }
 
-    /// The variables that tools collect from Go programs: <https://pkg.go.dev/expvar>.
+    /// Returns `/debug/vars`, the variables that tools collect from Go programs: <https://pkg.go.dev/expvar>.
     private func variables() -> HTTPResponse {
         let process = processStatistics()
         let variables = JSON.object([
-            // Without the arguments, which may hold passwords.
+            // Only the program's name is listed, because the arguments may contain passwords.
             .init("cmdline", .array(CommandLine.arguments.prefix(1).map { .string($0) })),
             .init("file_descriptor_limit", .number("\(process.descriptorLimit)")),
             .init("memstats", .object([.init("Sys", .number("\(process.residentBytes)"))])),
@@ -119,7 +120,8 @@ package struct HTTPEndpoints: Sendable {
         return HTTPResponse(200, ["Content-Type": "application/json; charset=utf-8"], variables.text)
     }
 
-    /// The processor time of each thread: the first use of Go's profiles is to find the busy part of a process.
+    /// Returns the `/debug/pprof/` page, which lists the CPU time of each thread. It stands in for Go's profiles, whose
+    /// main use is to find the busy part of a process.
     private static func page(of threads: [ThreadUsage]) -> HTTPResponse {
         let rows = threads.sorted { ($1.seconds, $0.name) < ($0.seconds, $1.name) }
             .map { "\($0.seconds)\t\($0.name)\n" }
@@ -144,7 +146,7 @@ package struct HTTPEndpoints: Sendable {
         }
     }
 
-    /// Alarms first, then the leader, then a read; the first that fails is the reason.
+    /// Serves `/health`. It checks the alarms, then the leader, then a read, and reports the first failure.
     private func health(_ request: HTTPRequest, _ probe: any MemberProbe) -> EventLoopFuture<HTTPResponse> {
         let excluded = Set(request.values(of: "exclude"))
         let isSerializable = request.values(of: "serializable").first == "true"
@@ -175,12 +177,12 @@ package struct HTTPEndpoints: Sendable {
                     200, ["Content-Type": "text/plain; charset=utf-8"], #"{"health":"true","reason":""}"#)
             }
             logger.warning("/health error", metadata: ["reason": "\(reason)", "status-code": .stringConvertible(503)])
-            // Error texts are ours and plain, so they need no escapes.
+            // The reason is one of the server's own plain error texts, so it needs no JSON escaping.
             return .text(503, #"{"health":"false","reason":"\#(reason)"}"#)
         }
     }
 
-    /// Whether the sender of a request could also read all keys here, if authentication is off.
+    /// Returns whether the sender of a request could read all keys through this listener while authentication is off.
     private func servesKeys(to request: HTTPRequest) -> Bool {
         guard hasGateway, case .client(let access) = scope else { return false }
         return !access.mayBeRebound(request)

@@ -1,12 +1,12 @@
 package import NIOHTTP1
 
-/// The parts of an HTTP request's head that are used.
+/// The parts of an HTTP request's head that the server uses for routing and access control.
 package struct HTTPRequest: Sendable {
     package var method: String
-    /// Path and query, also where the client has put the server's address in front of them, as for a proxy.
+    /// The request's path and query. The scheme and host of an absolute URL, as sent to a proxy, are removed.
     package var target: String
     package var headers: HTTPHeaders
-    /// Whether it arrived over TLS.
+    /// Whether the request arrived over TLS.
     package var isSecure: Bool
 
     package init(method: String, target: String, headers: HTTPHeaders = [:], isSecure: Bool = false) {
@@ -19,7 +19,7 @@ package struct HTTPRequest: Sendable {
         }
     }
 
-    /// - Parameter target: such as `http://127.0.0.1:2379/health` (RFC 9112 section 3.2.2).
+    /// Removes the scheme and host from a target such as `http://127.0.0.1:2379/health` (RFC 9112 section 3.2.2).
     private static func withoutAddress(_ target: String) -> String {
         for scheme in ["http://", "https://"] where target.lowercased().hasPrefix(scheme) {
             let path = target.dropFirst(scheme.count).drop { $0 != "/" && $0 != "?" }
@@ -28,7 +28,7 @@ package struct HTTPRequest: Sendable {
         return target
     }
 
-    /// Resolves the escapes of letters and digits, as Go does before it routes a request.
+    /// Decodes the percent escapes of letters and digits, as Go does before it routes a request.
     private static func withPlainLetters(_ path: Substring) -> String {
         String(
             path.replacing(/%([0-9A-Fa-f]{2})/) { match in
@@ -38,7 +38,8 @@ package struct HTTPRequest: Sendable {
             })
     }
 
-    /// Where Go's router redirects a path with empty segments, `.` or `..`; nil for any other.
+    /// The target to which Go's router would redirect a path with empty, `.` or `..` segments, or nil if the path is
+    /// already clean.
     package var cleanTarget: String? {
         let path = path
         guard path.hasPrefix("/"),
@@ -49,22 +50,23 @@ package struct HTTPRequest: Sendable {
             if segment == ".." { _ = segments.popLast() } else { segments.append(segment) }
         }
         let clean = "/" + segments.joined(separator: "/") + (path.hasSuffix("/") && !segments.isEmpty ? "/" : "")
-        // Browsers read `/\host` as another server.
+        // Escape backslashes, because browsers would read a redirect to `/\host` as one to another server.
         return clean == path ? nil : clean.replacing("\\", with: "%5C") + target[path.endIndex...]
     }
 
     package var host: String? { headers.first(name: "Host") }
     package var origin: String? { headers.first(name: "Origin") }
 
-    /// Whether the page that sends it is one of this server. Browsers say so themselves only to `https` and
-    /// `localhost`, but that also holds behind a proxy which replaces the host.
+    /// Whether the request comes from a page of this server. `Sec-Fetch-Site` is preferred, because it is right even
+    /// behind a proxy that replaces the host. Browsers send it only to `https` and `localhost`, so otherwise the origin
+    /// is compared with the host.
     var isFromOwnPage: Bool {
         if let site = headers.first(name: "Sec-Fetch-Site") { return site == "same-origin" }
         guard let origin = origin?.lowercased(), let host = host?.lowercased() else { return false }
         return origin == "https://" + host || !isSecure && origin == "http://" + host
     }
 
-    /// Whether the client accepts a compressed body; a weight of zero says no (RFC 9110 section 12.5.3).
+    /// Whether the client accepts a gzip-compressed body. A weight of zero refuses gzip (RFC 9110 section 12.5.3).
     package var takesGzip: Bool {
         headers[canonicalForm: "Accept-Encoding"].contains { coding in
             let parts = coding.split(separator: ";").map { $0.trimmingPrefix(while: \.isWhitespace) }
@@ -75,7 +77,7 @@ package struct HTTPRequest: Sendable {
 
     package var path: Substring { target.prefix { $0 != "?" } }
 
-    /// The parameters behind `?`, percent escapes resolved; a key without `=` has an empty value.
+    /// The query parameters, with their percent escapes decoded. A key without `=` has an empty value.
     package var query: [(key: String, value: String)] {
         guard let mark = target.firstIndex(of: "?") else { return [] }
         return target[target.index(after: mark)...].split(separator: "&").map { part in
@@ -117,7 +119,7 @@ package struct HTTPResponse: Sendable, Equatable {
         self.body = body
     }
 
-    /// Plain text, closed by a newline, with headers against content sniffing.
+    /// Returns a plain-text response that ends in a newline and has the header against content sniffing.
     static func text(_ status: Int, _ body: String, _ headers: HTTPHeaders = [:]) -> HTTPResponse {
         var headers = headers
         headers.add(name: "Content-Type", value: "text/plain; charset=utf-8")

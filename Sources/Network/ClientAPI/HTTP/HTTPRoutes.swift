@@ -4,22 +4,22 @@ internal import NIOHTTP1
 
 /// Routes the HTTP requests of one event loop to the gateway or to the other endpoints. Used on that loop only.
 struct HTTPRoutes {
-    /// A request without a complete response.
+    /// The state of a request whose response is not complete yet.
     enum Exchange {
         /// No response is due.
         case none
-        /// ``HTTPRoutes/end(_:_:)`` responds to it; its body is ignored.
+        /// A request for a plain endpoint. ``HTTPRoutes/end(_:_:)`` responds to it, and its body is ignored.
         case endpoint(HTTPRequest)
-        /// The call takes the request's body.
+        /// A request for the gateway, whose call consumes the request's body.
         case call(GatewayCall)
     }
 
-    /// Bytes. Shorter bodies are not compressed.
+    /// The minimum size in bytes of a response body that is compressed.
     private static let compressedFrom = 1024
 
     let endpoints: HTTPEndpoints
     let probe: any MemberProbe
-    /// Nil for none.
+    /// The JSON gateway, or nil if it is turned off.
     let gateway: Gateway?
     let inspection: InspectionEndpoints
 
@@ -35,14 +35,15 @@ struct HTTPRoutes {
         return gateway.begin(request, headers: headers, response: response).map { .call($0) } ?? .none
     }
 
-    /// The request has ended.
+    /// Handles the end of a request: passes it on to the gateway's call, or responds for another endpoint.
     func end(_ exchange: Exchange, _ response: any HTTPResponseWriter) {
         switch exchange {
         case .none: break
         case .call(let call): call.endRequest()
         case .endpoint(let request):
             if let headers = endpoints.inspectionHeaders(for: request) {
-                // A pipelined request arrives while the service sends the response before it, and cannot be entered.
+                // Respond in a new task: a pipelined request can arrive while the service is sending the previous
+                // response, and the service is not reentrant.
                 return probe.eventLoop.assumeIsolated().execute { inspection.respond(to: request, headers, response) }
             }
             endpoints.response(to: request, by: probe).assumeIsolated().whenSuccess { result in

@@ -2,7 +2,8 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOCore
 
-/// `/livez` and `/readyz`: named checks, each alone below the path, all together at the path itself.
+/// Serves `/livez` and `/readyz`. Each of these paths runs all its named checks, and a subpath such as
+/// `/readyz/non_learner` runs a single check.
 struct HealthChecks {
     enum Check: String, Sendable {
         case serializableRead = "serializable_read"
@@ -12,10 +13,11 @@ struct HealthChecks {
         case diskSpace = "disk_space"
         case commitProgress = "commit_progress"
         case revocationList = "revocation_list"
-        /// Only alone or with `include`: a member that fails it can serve.
+        /// This check runs only if it is requested by its own path or with `include`, because a member that fails it
+        /// can still serve.
         case peerConnections = "peer_connections"
 
-        /// The others are listed only when they fail.
+        /// Whether etcd has this check too. Martlet's own checks are listed only when they fail.
         var isOfEtcd: Bool { [.serializableRead, .linearizableRead, .dataCorruption, .nonLearner].contains(self) }
     }
 
@@ -23,7 +25,7 @@ struct HealthChecks {
     let tlsFiles: TLSFileReports
     let fetchPeerReports: Console.Survey
 
-    /// By path.
+    /// The checks that each of the two paths runs.
     static let kinds: [(path: String, checks: [Check])] = [
         ("/livez", [.serializableRead]),
         (
@@ -73,7 +75,7 @@ struct HealthChecks {
         }
     }
 
-    /// Why the check fails, or nil.
+    /// Runs one check. The future holds the reason for a failure, or nil if the check passed.
     private func run(_ check: Check) -> EventLoopFuture<String?> {
         switch check {
         case .serializableRead: probe.probe(linearizable: false).map { $0?.message }

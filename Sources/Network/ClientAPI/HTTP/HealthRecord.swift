@@ -3,7 +3,7 @@ internal import Synchronization
 /// The results of the health checks so far, for the metrics.
 package struct HealthCounters: Sendable {
     package struct Check: Sendable {
-        /// `livez` or `readyz`.
+        /// The endpoint that ran the check: `livez` or `readyz`.
         package var kind: String
         package var name: String
         package var lastPassed = false
@@ -11,10 +11,10 @@ package struct HealthCounters: Sendable {
         package var failed: UInt64 = 0
     }
 
-    /// Outcomes of `/health`.
+    /// The number of `/health` requests that succeeded.
     package var succeeded: UInt64 = 0
     package var failed: UInt64 = 0
-    /// In the order of their first use; their names are ours, so there are few.
+    /// The results of each named check, in the order of first use. The server defines the names, so the list is short.
     package var checks: [Check] = []
     package var scrapes: UInt64 = 0
     package var failedScrapes: UInt64 = 0
@@ -22,7 +22,8 @@ package struct HealthCounters: Sendable {
     package init() {}
 }
 
-/// The counters, shared by all event loops: health checks are rare.
+/// Records the results of health checks and scrapes for the metrics. All event loops share one record under a lock,
+/// because health checks are rare.
 package final class HealthRecord: Sendable {
     private let state = Mutex(HealthCounters())
 

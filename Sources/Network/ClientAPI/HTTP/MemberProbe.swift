@@ -2,14 +2,14 @@ package import MartletEtcdProto
 package import MartletMemberCore
 package import NIOCore
 
-/// The HTTP endpoints' requests to the member, from one event loop. The futures complete on that loop, within the
-/// request timeout.
+/// The interface through which the health and metrics endpoints query the member from one event loop. The futures
+/// complete on that loop, within the request timeout.
 package protocol MemberProbe: AnyObject {
     var eventLoop: any EventLoop { get }
-    /// Makes an empty read; the error that a client's read would have got, or nil.
+    /// Makes an empty read. The future holds the error that a client's read would have got, or nil on success.
     func probe(linearizable: Bool) -> EventLoopFuture<EtcdError?>
-    /// Nil when the member does not respond.
+    /// Returns the member's statistics, or nil if the member does not respond.
     func statistics() -> EventLoopFuture<MemberStatistics?>
-    /// The calls of all event loops together.
+    /// Returns the sum of the call counters of all event loops.
     func callCounters() -> EventLoopFuture<CallCounters>
 }

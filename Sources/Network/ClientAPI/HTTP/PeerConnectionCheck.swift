@@ -3,18 +3,20 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOCore
 
-/// Whether a member reaches every voter that is alive, so that it is part of a quorum whichever of them stops next.
+/// The `peer_connections` health check. It tests whether this member reaches every live voter, so that the member is
+/// still part of a quorum whichever voter stops next.
 ///
-/// Two members that have each other's former address both work through the leader, and cannot elect one without it. The
-/// leader knows who is alive, because it gets a response to each heartbeat.
+/// Two members that have each other's outdated address both work through the leader, but cannot elect a new leader
+/// without it. The check asks the leader which voters are alive, because the leader gets a response to each heartbeat.
 struct PeerConnectionCheck: Sendable {
-    /// Between two reports of the leader: many heartbeats, and longer than a survey's result is reused.
+    /// The time between the two reports that are fetched from the leader. It spans many heartbeats, and is longer than
+    /// fetched reports are cached.
     private static let interval: TimeAmount = .seconds(1)
 
     let loop: any EventLoop
     let fetchPeerReports: Console.Survey
 
-    /// Why the check fails, or nil.
+    /// Runs the check. The future holds the reason for a failure, or nil if the check passed.
     func run(_ statistics: EventLoopFuture<MemberStatistics?>) -> EventLoopFuture<String?> {
         statistics.flatMap { member -> EventLoopFuture<String?> in
             guard let member else { return loop.makeSucceededFuture(EtcdError.timeout.message) }
@@ -49,7 +51,7 @@ struct PeerConnectionCheck: Sendable {
         else { return "no report from the leader \(member.leader)" }
         let alive: MemberID? = silent.first { id in
             if let bytes = after["received_bytes"] { return bytes["\(id)"] != before["received_bytes"]?["\(id)"] }
-            // Martlet 0.1.0 tells only who keeps up with the log.
+            // Martlet 0.1.0 reports no received bytes, so count a voter as alive if it keeps up with the log.
             let match: UInt64? = after["matches"]?["\(id)"]?.string.flatMap { UInt64($0) }
             return match ?? 0 >= before["committed"]?.string.flatMap { UInt64($0) } ?? 0
         }

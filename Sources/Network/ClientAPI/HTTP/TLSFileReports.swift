@@ -2,9 +2,9 @@ package import MartletTLS
 
 /// The state of the member's certificates and revocation lists, for metrics and health checks.
 package struct TLSFileReports: Sendable {
-    /// Those of the listeners for clients.
+    /// Returns the reload status of the client listeners' TLS files.
     package var clients: @Sendable () -> [ReloadStatus] = { [] }
-    /// Those for other members and for metrics.
+    /// Returns the reload status of the TLS files for peers and for the metrics listeners.
     package var others: @Sendable () -> [ReloadStatus] = { [] }
 
     package init() {}

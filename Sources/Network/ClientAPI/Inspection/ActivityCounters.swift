@@ -2,18 +2,18 @@ internal import Base
 package import MartletUsage
 package import NIOCore
 
-/// Counts the calls of one event loop by client and by prefix. Counting allocates nothing and takes no lock; under load
-/// it looks at a sample of the calls. Used on that loop only.
+/// Counts the calls of one event loop by client and by key prefix, for `martletctl top`. Counting allocates nothing and
+/// takes no lock. Under load, only a sample of the calls is counted. Used on that loop only.
 package final class ActivityCounters {
-    /// Nanoseconds. A report covers the current period and the one before it.
+    /// The length of a counting period in nanoseconds. A report covers the current period and the previous one.
     private static let period: UInt64 = 5_000_000_000
-    /// Nanoseconds after which the share of the sampled calls doubles.
+    /// The interval in nanoseconds after which the sampling rate doubles again.
     private static let recovery: UInt64 = 250_000_000
-    /// Samples in that time at which the share halves.
+    /// The number of samples within one `recovery` interval after which the sampling rate is halved.
     private static let samplesAtOneRate: Int = 256
-    /// Bytes from which a call always counts: such calls are few, and a sample would miss them.
+    /// The size in bytes from which a call is always counted. Such calls are rare, so a sample would miss them.
     private static let largeCall: Int = 16 << 10
-    /// Levels of a key that make its prefix, as in `/registry/pods/`.
+    /// The number of path components that make up a key's prefix, as in `/registry/pods/`.
     private static let levels: Int = 2
 
     private struct Tables {
@@ -40,7 +40,7 @@ package final class ActivityCounters {
 
     private var current: Tables
     private var previous: Tables
-    /// The number of the current period since the clock's start, which is the same on all loops.
+    /// The number of the current period, counted from the clock's start, so that all event loops agree on it.
     private var periodNumber: UInt64
     private let start: UInt64
     private var random: SeededGenerator
@@ -48,7 +48,7 @@ package final class ActivityCounters {
     private var shift: Int = 0
     private var samples: Int = 0
     private var lastRecovery: UInt64
-    /// The name of a client: its address, then its user.
+    /// A reused buffer for a client's name in the tables: its address, followed by its user.
     private var name: [UInt8] = []
 
     package init(start: NIODeadline, seed: UInt64) {
@@ -61,8 +61,8 @@ package final class ActivityCounters {
         name.reserveCapacity(LoadTable.nameBytes)
     }
 
-    /// For how many calls this one stands; 0 if it is not to be counted. That is the inverse of its chance, so the sums
-    /// have no bias.
+    /// Decides whether to count a call. Returns the number of calls that this one stands for, or 0 to skip it. That
+    /// number is the inverse of the sampling probability, so the sums are unbiased.
     package func sample(bytes: Int, at now: NIODeadline) -> Int {
         if bytes >= Self.largeCall { return 1 }
         let elapsed: UInt64 = max(now.uptimeNanoseconds, lastRecovery) - lastRecovery
@@ -81,9 +81,10 @@ package final class ActivityCounters {
         return factor
     }
 
+    /// Adds a sampled call to the counters of its client, its connection and its key's prefix.
     /// - Parameters:
-    ///   - factor: from ``sample(bytes:at:)``.
-    ///   - key: empty for a call without one.
+    ///   - factor: the result of ``sample(bytes:at:)``.
+    ///   - key: the call's key, which is empty for a call without one.
     package func count(
         _ call: Activity.Load, times factor: Int, of origin: CallOrigin, key: Span<UInt8>, at now: NIODeadline
     ) {
@@ -93,7 +94,7 @@ package final class ActivityCounters {
             responseBytes: call.responseBytes * factor)
         current.total.add(load)
         if factor > 1 { current.isSampled = true }
-        // A span cannot borrow the property of a class.
+        // Move the buffer into a local variable, because a span cannot borrow a property of a class.
         var name: [UInt8] = []
         swap(&name, &self.name)
         defer { swap(&name, &self.name) }
@@ -101,7 +102,7 @@ package final class ActivityCounters {
         origin.address.append(to: &name)
         origin.user.append(to: &name, limit: LoadTable.nameBytes - ClientAddress.byteCount)
         current.connections.add(load, to: name.span)
-        // Without the port.
+        // Zero the port, so that all connections from one host and user count as one client.
         name[0] = 0
         name[1] = 0
         current.clients.add(load, to: name.span)
@@ -139,7 +140,8 @@ package final class ActivityCounters {
         periodNumber = number
     }
 
-    /// Through the separator of the last of the first levels; a key without levels stands for itself.
+    /// Returns the length of the key's first two path components, with the trailing slash. A key without a slash after
+    /// its first byte is its own prefix.
     private static func prefixLength(of key: Span<UInt8>) -> Int {
         var length = key.count
         var found = 0

@@ -9,16 +9,16 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import SwiftProtobuf
 
-/// The endpoints behind `martletctl du` and `top` and behind the console, with the rights of their caller:
-/// docs/operating/inspect.md and console.md. Used on the service's event loop only.
+/// Serves the endpoints that `martletctl du`, `martletctl top` and the web console call, with the caller's permissions.
+/// See docs/operating/inspect.md and console.md. Used on the service's event loop only.
 struct InspectionEndpoints {
-    /// Scans of keys at a time, on each event loop.
+    /// The maximum number of concurrent key scans on each event loop.
     private static let scanLimit: Int = 8
 
     let service: CallService<ServerConnection>
-    /// The counters of all event loops, added up.
+    /// Returns the sum of the activity counters of all event loops.
     let activity: () -> EventLoopFuture<Activity>
-    /// Nil without a console.
+    /// Fetches the other members' reports for the console. It is nil if the console is off.
     let fetchPeerReports: Console.Survey?
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
@@ -29,7 +29,8 @@ struct InspectionEndpoints {
         request.path == KeyListing.path || request.path == ClusterOverview.path
     }
 
-    /// - Parameter headers: of the response, whatever it is.
+    /// Responds to an HTTP request for one of the endpoints.
+    /// - Parameter headers: the headers to add to the response, whether the request succeeds or fails.
     func respond(to request: HTTPRequest, _ headers: HTTPHeaders, _ response: any HTTPResponseWriter) {
         var headers: HTTPHeaders = headers
         headers.add(name: "Cache-Control", value: "no-store")
@@ -39,7 +40,7 @@ struct InspectionEndpoints {
             return response.respond(
                 GRPCStatus(.unimplemented, "Method Not Allowed"), as: .methodNotAllowed, isStream: false, headers)
         }
-        // No HTTP route takes a certificate for a user: it may be that of a proxy.
+        // HTTP routes never take the user from a client certificate, because the certificate may be a proxy's.
         let credentials: CallCredentials =
             CallCredentials(GatewayHeaders(request.headers).metadata, service.logins.tokens) ?? CallCredentials()
         answer(request, for: credentials, on: { response.channel }) { [headers] result in
@@ -53,8 +54,9 @@ struct InspectionEndpoints {
         }
     }
 
-    /// The same over gRPC, for users whom a certificate names. The request is the target of the GET as a
-    /// `google.protobuf.StringValue`, and so is the JSON of the response.
+    /// Responds to a gRPC call for one of the endpoints, which lets a user authenticate with a certificate. The request
+    /// is the target of the equivalent GET, and the response is its JSON. Both are wrapped in a
+    /// `google.protobuf.StringValue`.
     func respond(
         to call: UnaryCall, on connection: ServerConnection, while isWanted: @escaping () -> Bool,
         then: @escaping () -> Void
@@ -79,7 +81,8 @@ struct InspectionEndpoints {
         answer(request, for: credentials, on: { isWanted() ? connection.channel : nil }, end)
     }
 
-    /// - Parameter channel: nil once the client has left.
+    /// Computes an endpoint's JSON, and passes the result to `respond`.
+    /// - Parameter channel: returns the client's channel, or nil once the client has gone.
     private func answer(
         _ request: HTTPRequest, for credentials: CallCredentials, on channel: @escaping () -> (any Channel)?,
         _ respond: @escaping (Result<JSON, EtcdError>) -> Void

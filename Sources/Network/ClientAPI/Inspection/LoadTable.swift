@@ -1,20 +1,20 @@
 internal import Base
 package import MartletUsage
 
-/// The heaviest of any number of names, in a fixed memory.
+/// Tracks the names with the heaviest load among any number of names, in a fixed amount of memory.
 ///
-/// A name has eight slots to choose from. A new one takes the lightest of them and inherits its rank, as in
-/// Space-Saving (Metwally, Agrawal and El Abbadi, 2005), so that a flood of light names displaces no heavy one. The
-/// load of a name counts from when it got its slot, and so is never too high.
+/// Each name hashes to a set of eight slots. A new name replaces the lightest of them and inherits its rank, as in
+/// Space-Saving (Metwally, Agrawal and El Abbadi, 2005), so that a flood of light names displaces no heavy one. A
+/// name's load is counted only since it got its slot, so the load is never overestimated.
 package struct LoadTable {
-    /// Longer names are cut.
+    /// The maximum length of a name in bytes. Longer names are truncated.
     package static let nameBytes: Int = 96
     private static let ways: Int = 8
 
     private struct Slot {
         var hash: UInt64 = 0
         var length: Int = 0
-        /// 0 for a free slot.
+        /// The name's weight plus the rank inherited from the name that it replaced. A free slot has rank 0.
         var rank: Int = 0
         var load: Activity.Load = Activity.Load()
     }
@@ -24,8 +24,8 @@ package struct LoadTable {
     private let seed: UInt64
 
     /// - Parameters:
-    ///   - capacity: a multiple of eight.
-    ///   - seed: clients choose the names, and must not be able to choose the slots.
+    ///   - capacity: the number of slots, which must be a multiple of eight.
+    ///   - seed: the hash seed. Clients choose the names, and must not be able to choose the slots.
     package init(capacity: Int, seed: UInt64) {
         precondition(capacity > 0 && capacity.isMultiple(of: Self.ways))
         slots = Array(repeating: Slot(), count: capacity)
@@ -33,7 +33,7 @@ package struct LoadTable {
         self.seed = seed
     }
 
-    /// Allocates nothing. O(1).
+    /// Adds `load` to the entry for `name`, without allocating. O(1).
     package mutating func add(_ load: Activity.Load, to name: Span<UInt8>) {
         let length: Int = min(name.count, Self.nameBytes)
         var hash: UInt64 = seed

@@ -1,13 +1,13 @@
 internal import NIOCore
 
-/// Lets the scans of one event loop read their parts in turn, with a pause after each. A loop runs all tasks that are
-/// due before it looks at its sockets, so scans with timers of their own would keep it from its clients.
+/// Lets the key scans of one event loop read their parts in turn, with a pause after each part. An event loop runs all
+/// due tasks before it polls its sockets, so scans with a timer each would starve the loop's clients.
 final class ScanTurns {
     private static let pause: TimeAmount = .microseconds(50)
 
-    /// Scans in progress.
+    /// The number of scans in progress.
     var count: Int = 0
-    /// At most one for each scan.
+    /// The steps that wait for their turn, at most one for each scan.
     private var waiting: [() -> Void] = []
     private var isScheduled: Bool = false
 

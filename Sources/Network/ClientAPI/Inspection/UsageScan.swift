@@ -7,8 +7,8 @@ internal import MartletUsage
 internal import NIOCore
 internal import Platform
 
-/// Adds up the keys under a prefix as a streamed range yields them: at one revision, with the caller's rights, and with
-/// one part in memory. Used on its service's event loop only.
+/// Adds up the sizes of the keys under a prefix, for `martletctl du`. The scan is a streamed range, so it reads one
+/// revision, has the caller's permissions, and holds one part in memory. Used on its service's event loop only.
 final class UsageScan {
     private let service: CallService<ServerConnection>
     private let credentials: CallCredentials
@@ -16,7 +16,7 @@ final class UsageScan {
     private let end: (Result<KeyUsage, EtcdError>) -> Void
     private var counter: UsageCounter
 
-    /// - Parameter end: called once, also when the result is no longer wanted.
+    /// Starts a scan. `end` is called exactly once, even if the result is no longer wanted.
     static func start(
         _ query: KeyUsage.Query, for credentials: CallCredentials, on service: CallService<ServerConnection>,
         while isWanted: @escaping () -> Bool, end: @escaping (Result<KeyUsage, EtcdError>) -> Void
@@ -51,7 +51,7 @@ final class UsageScan {
         }
     }
 
-    /// - Parameter response: a `RangeResponse` that the member has encoded.
+    /// Counts the keys of the encoded `RangeResponse` at the position `response` in `bytes`.
     private func add(_ bytes: Span<UInt8>, _ response: Range<Int>) {
         var rows: WireCursor = WireCursor(response)
         while let (field, value) = try? rows.next(in: bytes) {
@@ -75,7 +75,7 @@ extension CallService {
         _ receive: @escaping InnerReceiver
     ) {
         requests.removeAll(keepingCapacity: true)
-        // Without a deadline the member would hold it for as long as it has not caught up.
+        // Without a deadline, a member that has not caught up would hold the request indefinitely.
         let end: NIODeadline = .now() + (timeout ?? limits.probeTimeout)
         let deadline: Instant = Instant(nanoseconds: end.uptimeNanoseconds)
         let callID: UInt64 = pendingCalls.insert(.inner(receive))

@@ -3,27 +3,29 @@ package import MartletAdmission
 package import MartletEtcdProto
 package import NIOCore
 
-/// Counts of calls on one event loop, for the `grpc_server_*` and `etcd_network_client_*` metrics; those of all loops
-/// are added up for each scrape.
+/// Counts the calls of one event loop, for the `grpc_server_*` and `etcd_network_client_*` metrics. The counters of all
+/// loops are added up for each scrape.
 package struct CallCounters: Sendable {
-    /// The most versions of clients that are counted separately; clients choose the text. Further ones count as
-    /// `unknown`.
+    /// The maximum number of client API versions that are counted separately. The limit is needed because clients
+    /// choose the text. Further versions count as `unknown`.
     package static let versionLimit = 64
     private static let codes = 17
-    /// The buckets of `grpc_server_handling_seconds`, in seconds: those of Go's Prometheus client.
+    /// The bucket bounds of `grpc_server_handling_seconds`, in seconds. They are the defaults of Go's Prometheus
+    /// client.
     private static let durationBounds = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10]
 
-    /// By method.
+    /// The number of calls started, indexed by method.
     package private(set) var started = [UInt64](repeating: 0, count: Method.allCases.count)
     package private(set) var messagesSent = [UInt64](repeating: 0, count: Method.allCases.count)
-    /// By method, then by code.
+    /// The number of calls finished, indexed by method and then by gRPC code.
     private var handled = [UInt64](repeating: 0, count: Method.allCases.count * codes)
-    /// How long calls took that have a ``Method/requestType``, in seconds: by method, failures before successes.
+    /// The durations in seconds of the calls that have a ``Method/requestType``. Each method has two histograms: one
+    /// for failures, then one for successes.
     private var requests = [Histogram](
         repeating: Histogram(from: 0.001, doubling: 14), count: Method.allCases.count * 2)
     /// How long unary calls took, in seconds, by method; empty when that is not measured.
     package private(set) var durations: [Histogram] = []
-    /// How long ranges took, in seconds, in finer buckets: failures, then successes.
+    /// The durations of ranges in seconds, in finer buckets: one histogram for failures, then one for successes.
     package private(set) var ranges = [Histogram](repeating: Histogram(from: 0.0001, doubling: 20), count: 2)
     /// How long it took to send copies of the backend to clients, in seconds.
     package private(set) var snapshots = Histogram(from: 0.01, doubling: 17)
@@ -31,13 +33,13 @@ package struct CallCounters: Sendable {
     package private(set) var hashes = Histogram(from: 0.01, doubling: 15)
     package private(set) var bytesReceived: UInt64 = 0
     package private(set) var bytesSent: UInt64 = 0
-    /// Responses to bounded reads that were too old when they were to be sent.
+    /// The number of bounded-staleness reads whose response had become too old by the time it was to be sent.
     package var boundedReadsLate: UInt64 = 0
-    /// Calls that a limit has refused before they reached the member.
+    /// The number of calls that a limit refused before they reached the member, by that limit.
     package var refusals: [RefusalCause: UInt64] = [:]
-    /// Current gauges; see ``CallService/metrics``.
+    /// The current watch gauges, which ``CallService/metrics`` fills in.
     package var watches = Watches()
-    /// Calls by the client's version of the API, in order of first use.
+    /// The number of calls by the client's API version, in the order in which the versions were first seen.
     package private(set) var versions: [(version: String, unary: UInt64, streams: UInt64)] = [("unknown", 0, 0)]
 
     package struct Watches: Sendable {
@@ -45,7 +47,7 @@ package struct CallCounters: Sendable {
         package var watchers = 0
         /// Watchers that have not been sent all past events of their keys.
         package var behind = 0
-        /// Since the start.
+        /// The number of events sent to watchers since the server started.
         package var eventsSent: UInt64 = 0
     }
 
@@ -54,15 +56,15 @@ package struct CallCounters: Sendable {
         durations = [Histogram](repeating: Histogram(bounds: Self.durationBounds), count: Method.allCases.count)
     }
 
-    /// A call has arrived; unary ones arrive with their message.
+    /// Counts a call that has arrived. `bytes` is the size of a unary call's request.
     package mutating func start(_ method: Method, bytes: Int, version: Int) {
         started[method.rawValue] += 1
         bytesReceived += UInt64(bytes)
         if method.isServerStream { versions[version].streams += 1 } else { versions[version].unary += 1 }
     }
 
-    /// A call has ended, a unary one with a message of `bytes` bytes if it succeeded.
-    /// - Parameter time: since its arrival; zero for one that ended at once.
+    /// Counts a call that has ended. `bytes` is the size of a successful unary call's response.
+    /// - Parameter time: the time since the call arrived, or zero for a call that ended at once.
     package mutating func finish(_ method: Method, _ code: GRPCCode, bytes: Int = 0, after time: TimeAmount = .zero) {
         handled[method.rawValue * Self.codes + Int(code.rawValue)] += 1
         let seconds = Double(time.nanoseconds) / 1e9
@@ -79,13 +81,13 @@ package struct CallCounters: Sendable {
         }
     }
 
-    /// A copy of the backend has been sent, or the call has failed.
+    /// Counts a `Snapshot` call that has ended, and records its duration if it succeeded.
     package mutating func finishSnapshot(_ code: GRPCCode, after time: TimeAmount) {
         finish(.snapshot, code)
         if code == .ok { snapshots.observe(Double(time.nanoseconds) / 1e9) }
     }
 
-    /// A message of a streamed response has been sent.
+    /// Counts one message sent in a streamed response.
     package mutating func send(_ method: Method, bytes: Int) {
         messagesSent[method.rawValue] += 1
         bytesSent += UInt64(bytes)
@@ -95,12 +97,12 @@ package struct CallCounters: Sendable {
         handled[method.rawValue * Self.codes + Int(code.rawValue)]
     }
 
-    /// How long the calls of a method took that have ended so, in seconds.
+    /// Returns the durations in seconds of a method's successful calls, or of its failed calls.
     package func requests(_ method: Method, succeeded: Bool) -> Histogram {
         requests[method.rawValue * 2 + (succeeded ? 1 : 0)]
     }
 
-    /// The index of a client's version, for ``start(_:bytes:version:)``; 0 is `unknown`.
+    /// Returns the index of a client's API version, to pass to ``start(_:bytes:version:)``. Index 0 is `unknown`.
     package mutating func version(_ text: String) -> Int {
         if let index = versions.firstIndex(where: { $0.version == text }) { return index }
         guard versions.count < Self.versionLimit else { return 0 }

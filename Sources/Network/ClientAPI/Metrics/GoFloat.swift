@@ -1,10 +1,10 @@
-/// Numbers as Go's `strconv.FormatFloat(v, 'g', -1, 64)` writes them. The label `le` of a bucket is compared as text by
-/// recording rules and dashboards, so it has to be the text that etcd writes.
+/// Formats a number like Go's `strconv.FormatFloat(v, 'g', -1, 64)`. Recording rules and dashboards compare a bucket's
+/// `le` label as text, so the label has to be exactly what etcd writes.
 package func goFloat(_ value: Double) -> String {
     if value.isNaN { return "NaN" }
     if value.isInfinite { return value < 0 ? "-Inf" : "+Inf" }
     if value == 0 { return "0" }
-    // Swift's description has the same shortest digits, in another layout.
+    // Swift's `description` has the same shortest digits as Go's output, so only their layout has to change.
     var digits: [UInt8] = []
     var pointAt: Int?
     var exponent = 0
@@ -16,7 +16,7 @@ package func goFloat(_ value: Double) -> String {
         }
         if byte == UInt8(ascii: ".") { pointAt = digits.count } else { digits.append(byte) }
     }
-    // value = 0.DIGITS × 10^point
+    // The value is 0.DIGITS × 10^point.
     var point = (pointAt ?? digits.count) + exponent
     let leadingZeros = digits.prefix { $0 == UInt8(ascii: "0") }.count
     digits.removeFirst(leadingZeros)

@@ -2,7 +2,7 @@ internal import Base
 internal import MartletAdmission
 internal import MartletMemberCore
 
-// Requests that wait, or that a limit refuses. etcd has no counterpart.
+// These metrics cover requests that wait or that a limit refuses. etcd has no counterpart.
 extension MetricsPage {
     func addAdmission(to out: inout MetricsText) {
         for reason in RefusalCause.allCases {

@@ -1,7 +1,7 @@
 internal import MartletMemberCore
 internal import Platform
 
-// A disk or a processor that is slow. etcd has no counterpart.
+// These metrics cover a member that is degraded by a slow disk or CPU. etcd has no counterpart.
 extension MetricsPage {
     func addDegradation(to out: inout MetricsText) {
         out.gauge("martlet_disk_full", "1 while a write waits for space on the disk.", member.isDiskFull ? 1 : 0)

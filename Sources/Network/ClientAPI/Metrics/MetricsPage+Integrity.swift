@@ -3,7 +3,7 @@ internal import MartletBackend
 internal import MartletIntegrity
 internal import MartletMemberCore
 
-// Whether the members have the same state, by their apply checksums. etcd has no counterpart.
+// These metrics show whether the members have the same state, by their apply checksums. etcd has no counterpart.
 extension MetricsPage {
     func addIntegrity(to out: inout MetricsText) {
         out.gauge(

@@ -1,7 +1,7 @@
 internal import Base
 internal import MartletMemberCore
 
-/// The families `etcd_network_*` about other members.
+/// This extension adds the `etcd_network_*` metrics about the other members.
 extension MetricsPage {
     func addPeers(to out: inout MetricsText) {
         let peers = member.network.peers
@@ -62,7 +62,7 @@ extension MetricsPage {
             received.dropFirst().reduce(into: received[0]) { $0.merge($1) })
     }
 
-    /// Snapshots to or from one peer, with the label that names it.
+    /// The statistics of the snapshots sent to or received from one peer, with the label that names the peer.
     private struct Direction {
         var snapshots: NetworkStatistics.Snapshots
         var labels: [(String, String)]
@@ -73,7 +73,7 @@ extension MetricsPage {
         }
     }
 
-    /// - Parameter way: `send` or `receive`.
+    /// Adds the snapshot transfer metrics for one direction. `way` is `send` or `receive`.
     private func addSnapshots(
         _ way: String, of peers: [Direction], to out: inout MetricsText
     ) {

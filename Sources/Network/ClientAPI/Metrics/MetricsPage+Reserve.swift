@@ -1,6 +1,6 @@
 internal import MartletMemberCore
 
-// `--quota-policy=reserve`. etcd has no counterpart.
+// These metrics cover `--quota-policy=reserve`. etcd has no counterpart.
 extension MetricsPage {
     func addReserve(to out: inout MetricsText) {
         let reserve: ReserveStatistics = member.reserve

@@ -4,7 +4,8 @@ package import MartletMemberCore
 package import MartletTLS
 package import Platform
 
-/// `/metrics`: the names, types, labels and buckets of etcd's, for all that has a counterpart here.
+/// Renders the `/metrics` page from the statistics of the member, the calls and the process. Every metric that has a
+/// counterpart in etcd uses etcd's name, type, labels and buckets.
 package struct MetricsPage: Sendable {
     package var member: MemberStatistics
     package var calls: CallCounters
@@ -13,7 +14,7 @@ package struct MetricsPage: Sendable {
     /// The version of etcd's API that is served.
     package var serverVersion: String
     package var tlsFiles: [ReloadStatus] = []
-    /// Whether the page's reader may read all keys.
+    /// Whether labels may show key prefixes, because the client that scrapes the page may read all keys anyway.
     package var showsKeys: Bool = false
 
     package init(
@@ -247,7 +248,7 @@ package struct MetricsPage: Sendable {
             out.counter("grpc_server_started_total", "Calls started.", calls.started[method.rawValue], labels(method))
         }
         for method in Method.allCases {
-            // A unary call has begun when its message is there.
+            // A unary call starts when its one message has arrived, so the count of started calls is reused here.
             out.counter(
                 "grpc_server_msg_received_total", "Messages received.", calls.started[method.rawValue], labels(method))
         }
@@ -277,7 +278,7 @@ package struct MetricsPage: Sendable {
         }
     }
 
-    /// What `--metrics=extensive` adds.
+    /// Adds the histogram of range durations, and the per-method histograms that `--metrics=extensive` turns on.
     private func addCallDurations(to out: inout MetricsText) {
         for (success, durations) in zip(["false", "true"], calls.ranges) {
             out.histogram(

@@ -20,7 +20,7 @@ package struct MetricsText: Sendable {
 
     package init() {}
 
-    /// - Parameter labels: name and value of each, in the order of the output.
+    /// Adds a gauge's sample. `labels` has the name and value of each label, in the order of the output.
     package mutating func gauge(_ name: String, _ help: String, _ value: Double, _ labels: [(String, String)] = []) {
         add(name, .gauge, help, "\(name)\(Self.format(labels)) \(goFloat(value))\n")
     }
@@ -48,7 +48,7 @@ package struct MetricsText: Sendable {
         add(name, .histogram, help, samples)
     }
 
-    /// The page: families in the order of their names, samples in the order in which they were added.
+    /// The text of the page. Families are sorted by name, and samples keep the order in which they were added.
     package var page: String {
         var page = ""
         for family in families.sorted(by: { $0.name < $1.name }) {
@@ -58,7 +58,7 @@ package struct MetricsText: Sendable {
         return page
     }
 
-    /// Samples of one family are added one after the other.
+    /// Adds samples to a family. The caller must add all samples of one family consecutively.
     private mutating func add(_ name: String, _ kind: Kind, _ help: String, _ samples: String) {
         if families.last?.name == name {
             families[families.count - 1].samples += samples

@@ -1,19 +1,19 @@
 internal import MartletEtcdProto
 package import SwiftProtobuf
 
-/// Finds the files of protobuf definitions by what is defined in them.
+/// An index of protobuf definition files, in which gRPC reflection finds a file by name, by symbol or by extension.
 package struct DescriptorIndex: Sendable {
     package struct File: Sendable {
-        /// `FileDescriptorProto`, encoded.
+        /// The file's encoded `FileDescriptorProto`.
         var encoded: [UInt8]
         var imports: [String]
     }
 
-    /// By name, such as `etcdserverpb/rpc.proto`.
+    /// The files by name, such as `etcdserverpb/rpc.proto`.
     package private(set) var files: [String: File] = [:]
-    /// The names of files, by the full names of all that is defined in them.
+    /// The name of the file that defines each symbol, by the symbol's full name.
     package private(set) var filesBySymbol: [String: String] = [:]
-    /// By the full name of each message, then by number: which file extends it.
+    /// The name of the file that defines each extension, by the extended message's full name and then by field number.
     package private(set) var extensions: [String: [Int32: String]] = [:]
 
     /// The definitions of the services that clients may call.
@@ -52,7 +52,7 @@ package struct DescriptorIndex: Sendable {
 
     private mutating func add(_ list: Google_Protobuf_EnumDescriptorProto, in scope: String, of file: String) {
         filesBySymbol[scope + list.name] = file
-        // Its values stand beside it.
+        // In protobuf, an enum's values are in the scope that contains the enum, not inside the enum.
         for value in list.value { filesBySymbol[scope + value.name] = file }
     }
 
@@ -63,8 +63,9 @@ package struct DescriptorIndex: Sendable {
         extensions[String(field.extendee.trimmingPrefix(".")), default: [:]][field.number] = file
     }
 
-    /// A file and all that it needs, itself first.
-    /// - Parameter known: those that are left out but for the first; all that are returned are added.
+    /// Returns the encoded file `name`, followed by all files that it imports, directly or indirectly.
+    /// - Parameter known: the files to leave out, except that `name` itself is always returned. The returned files are
+    ///   added to this set.
     package func closure(of name: String, without known: inout Set<String>) -> [[UInt8]] {
         var encoded: [[UInt8]] = []
         var queue = [name]

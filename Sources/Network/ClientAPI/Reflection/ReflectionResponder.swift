@@ -6,17 +6,17 @@ internal import SwiftProtobuf
 struct ReflectionResponder {
     private let index: DescriptorIndex
     private let services: [String]
-    /// Files that the client has got on this call.
+    /// The names of the files that have already been sent to the client on this call.
     private var sent: Set<String> = []
 
-    /// - Parameter services: their full names, in order.
+    /// - Parameter services: the full names of the services, in the order in which they are listed.
     init(_ index: DescriptorIndex, services: [String]) {
         self.index = index
         self.services = services
     }
 
-    /// - Returns: the encoded response.
-    /// - Throws: what ends the call.
+    /// Returns the encoded response to one reflection request.
+    /// - Throws: the error with which the call must end.
     mutating func response(to message: [UInt8]) throws(EtcdError) -> [UInt8] {
         do {
             let request = try Grpc_Reflection_V1_ServerReflectionRequest(serializedBytes: message)

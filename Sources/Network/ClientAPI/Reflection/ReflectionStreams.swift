@@ -13,7 +13,7 @@ struct ReflectionStreams<Connection: CallConnection> {
         var waiting: ArraySlice<[UInt8]> = []
         var isSending = false
         var isPaused = false
-        /// The client sends no more; the call ends with the last response.
+        /// Whether the client has finished sending. The call then ends after the last response.
         var isHalfClosed = false
 
         var isOver: Bool { isHalfClosed && !isSending && waiting.isEmpty }
@@ -36,7 +36,8 @@ extension CallService {
             responder: ReflectionResponder(.services, services: Method.servedServices))
     }
 
-    /// - Returns: false when the call is of another kind.
+    /// Queues a reflection request, and answers it unless a response is still being sent.
+    /// - Returns: false if `key` does not name a reflection stream.
     func reflect(_ message: [UInt8], _ key: CallKey) -> Bool {
         guard reflections[key] != nil else { return false }
         reflections[key]?.waiting.append(message)
@@ -44,8 +45,8 @@ extension CallService {
         return true
     }
 
-    /// The client has read a response.
-    /// - Returns: false when the call is of another kind.
+    /// Answers the next waiting request, now that the client has read the previous response.
+    /// - Returns: false if `key` does not name a reflection stream.
     func continueReflection(_ key: CallKey) -> Bool {
         guard reflections[key] != nil else { return false }
         reflections[key]?.isSending = false
@@ -53,7 +54,8 @@ extension CallService {
         return true
     }
 
-    /// - Returns: false when the call is of another kind.
+    /// Records that the client has finished sending reflection requests.
+    /// - Returns: false if `key` does not name a reflection stream.
     func halfCloseReflection(_ key: CallKey) -> Bool {
         guard reflections[key] != nil else { return false }
         reflections[key]?.isHalfClosed = true

@@ -4,7 +4,7 @@ internal import NIOCore
 internal import Platform
 package import Tracing
 
-/// Makes a span of each unary call when it is over, with a child for each stage of a change.
+/// Records a tracing span for each finished unary call, with a child span for each stage of a write.
 package struct CallTracer: Sendable {
     private let tracer: any Tracer
 
@@ -21,7 +21,7 @@ package struct CallTracer: Sendable {
     ) {
         var context = ServiceContext.topLevel
         if let parent { tracer.extract(parent, into: &context, using: Headers()) }
-        // Spans have the time of day.
+        // Spans use wall-clock time, so compute the offset from the monotonic clock.
         let epoch = DefaultTracerClock.now.nanosecondsSinceEpoch &- NIODeadline.now().uptimeNanoseconds
         func moment(_ nanoseconds: UInt64) -> DefaultTracerClock.Timestamp {
             .init(nanosecondsSinceEpoch: epoch &+ nanoseconds)

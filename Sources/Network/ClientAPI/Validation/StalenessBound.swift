@@ -1,8 +1,8 @@
 package import MartletEtcdProto
 
-/// The value of the metadata `martlet-max-staleness-ms`: the largest age of the state that a read may use.
+/// Parses the metadata `martlet-max-staleness-ms`, with which a client limits the age of the state that a read may use.
 package enum StalenessBound {
-    /// In milliseconds: 49 days. More would be a mistake.
+    /// The largest accepted bound in milliseconds, about 49 days. A larger value would be a client's mistake.
     package static let longest: UInt64 = 4_294_967_295
 
     /// - Throws: the client's error when the value is not a whole number of milliseconds up to ``longest``.
@@ -18,7 +18,7 @@ package enum StalenessBound {
         return .milliseconds(milliseconds)
     }
 
-    /// Bytes of an invalid value that the error repeats.
+    /// The maximum number of bytes of an invalid value that are quoted in the error.
     private static let repeatedBytes = 64
 
     private static func malformed(_ value: [UInt8]) -> EtcdError {

@@ -4,12 +4,13 @@ package import MartletTLS
 internal import NIOCore
 internal import Synchronization
 
-/// The members behind a proxy, for all its event loops.
+/// The client URLs of the members behind a gRPC proxy, with the TLS settings for connecting to them. All event loops of
+/// the proxy share one instance.
 package final class Endpoints: Sendable {
     private let list: Mutex<[ServerURL]>
-    /// For those with `https`.
+    /// The TLS client for gRPC connections to `https` endpoints.
     let tls: ClientTLS
-    /// The same for requests over HTTP/1.1.
+    /// The TLS client for HTTP/1.1 requests to `https` endpoints.
     let http1TLS: ClientTLS
 
     package init(_ urls: [ServerURL], tls: ClientTLS, http1TLS: ClientTLS) {
@@ -21,6 +22,7 @@ package final class Endpoints: Sendable {
 
     var all: [ServerURL] { list.withLock { $0 } }
 
+    /// Replaces the endpoints with `urls`, unless `urls` is empty.
     /// - Returns: whether the list has changed.
     func replace(with urls: [ServerURL]) -> Bool {
         !urls.isEmpty && list.withLock { exchange(&$0, with: urls) != urls }

@@ -1,22 +1,24 @@
 internal import MartletConnections
 internal import NIOCore
 
-/// One direction of a gateway's connection. It reads again when what it has read is written.
+/// Copies the bytes of one direction of a gateway connection from its channel to a target channel. For backpressure, it
+/// reads again only after the previous bytes have been written to the target.
 final class Forwarder: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private var becameActive: ((Forwarder) -> Void)?
     private var target: (any Channel)?
     private var written: EventLoopFuture<Void>?
-    /// What came before the target. NIO reads a socket that its client has shut, asked or not, so that is at most the
-    /// socket's buffer.
+    /// The bytes that arrived before the target was connected. NIO reads a socket that its client has shut down even if
+    /// no read was requested, so this array holds at most the contents of the socket's buffer.
     private var early: [ByteBuffer] = []
     private var hasInputEnded: Bool = false
     private var awaitingFirstByte: ((UInt8) -> Void)?
-    /// Nil until something has been read.
+    /// The first byte that was read from the channel, or nil if none has arrived yet.
     private(set) var firstByte: UInt8?
 
-    /// - Parameter becameActive: an accepted channel takes no write before that.
+    /// - Parameter becameActive: called when the channel becomes active. An accepted channel cannot be written to
+    ///   before then.
     init(becameActive: @escaping (Forwarder) -> Void) { self.becameActive = becameActive }
 
     func begin(from source: any Channel, to target: any Channel) {
@@ -60,7 +62,8 @@ final class Forwarder: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
-    /// Without a target it does nothing: ``begin(from:to:)`` makes up for it.
+    /// Flushes the target, and runs `body` when the pending writes have completed. While there is no target this method
+    /// does nothing, and ``begin(from:to:)`` catches up on the missed events later.
     private func afterWrites(_ body: @escaping @Sendable (_ target: any Channel) -> Void) {
         guard let target else { return }
         target.flush()

@@ -15,13 +15,15 @@ internal import Synchronization
 package final class GRPCProxy: Sendable {
     package struct Settings: Sendable {
         package var namespace: String = ""
-        /// What `MemberList` gives for a client's URL; empty to pass that call on.
+        /// The client URL that the proxy advertises in `MemberList` responses. If it is empty, `MemberList` calls are
+        /// forwarded to the cluster.
         package var advertised: String = ""
         package var hostName: String = ""
-        /// Under which the proxies register, so that each lists all; empty for none.
+        /// The key prefix under which proxies register, so that each proxy can list all of them. An empty prefix turns
+        /// registration off.
         package var resolverPrefix: String = ""
         package var resolverSeconds: Int64 = 0
-        /// How often the endpoints are replaced by the members' client URLs; nil for never.
+        /// How often the endpoints are replaced by the members' client URLs, or nil to keep the configured endpoints.
         package var syncInterval: TimeAmount?
         package var maxRequestBytes: Int = 2 << 20
         package var server: HTTP2ServerConfiguration = HTTP2ServerConfiguration()
@@ -46,7 +48,8 @@ package final class GRPCProxy: Sendable {
         counters.tlsFiles.withLock { $0.append(endpoints.tls.reload) }
         let boxes: [NIOLoopBoundBox<Upstream?>] = group.makeIterator().map { .makeEmptyBox(eventLoop: $0) }
         var client: ClientConfiguration = settings.client
-        // Responses that are still arriving are outside the budget, so they get as much again.
+        // Responses that are still arriving from members are outside the memory budget, so they get a separate limit of
+        // the same size.
         client.maxIncompleteBytes = settings.server.memory.parts.bytes / boxes.count
         let upstream: @Sendable (any EventLoop) -> Upstream = { [client] loop in
             guard let box = boxes.first(where: { $0.eventLoop === loop }) else {
@@ -79,7 +82,7 @@ package final class GRPCProxy: Sendable {
         _ = try await server.bind(host: Listener.address(of: url.host), port: url.port, security: security).get()
     }
 
-    /// Health and metrics alone.
+    /// Starts a listener at `url` that serves only the health and metrics pages.
     package func servePages(at url: ServerURL, tls: ServerTLS?) async throws {
         if let tls { counters.tlsFiles.withLock { $0.append(tls.reload) } }
         _ = try await Listener(group: group, limit: limit).bind(accepted: { [installHTTP] channel in
@@ -110,11 +113,12 @@ package final class GRPCProxy: Sendable {
     }
 }
 
-// A registration is `PREFIX/ADDRESS`, with the JSON that etcd's proxies and Go's resolver read.
+// A proxy registers under the key `PREFIX/ADDRESS`. The value is the JSON that etcd's proxies and Go's resolver read.
 extension GRPCProxy.Settings {
     private var registry: Data { Data("\(namespace)\(resolverPrefix)/".utf8) }
 
-    /// The registered proxies, or this one: clients that follow the list must not leave the proxies.
+    /// Builds a `MemberList` response that lists the registered proxies, or only this proxy if none is registered.
+    /// Clients that take their endpoints from the list must not bypass the proxies.
     func members(_ upstream: Upstream, as caller: Caller, _ finish: @escaping (Etcdserverpb_MemberListResponse) -> Void)
     {
         func finishing(_ others: [Etcdserverpb_Member]) {
@@ -144,7 +148,7 @@ extension GRPCProxy.Settings {
         }
     }
 
-    /// Again whenever its lease is lost.
+    /// Registers this proxy under a lease, keeps the lease alive, and registers again whenever the lease is lost.
     fileprivate func register(_ upstream: Upstream, _ logger: Logger) {
         func retry(_ reason: String) {
             logger.warning("failed to register the proxy", metadata: ["error": "\(reason)"])

@@ -1,17 +1,19 @@
 package import NIOCore
 
-/// Decides when a gateway probes its members, and which of them it avoids. Pure: `GatewayMonitor` carries out its
-/// actions.
+/// Decides when a TCP gateway probes its members, and which of them it avoids. This is a pure state machine:
+/// `GatewayMonitor` feeds it events and carries out the actions that it returns.
 ///
-/// 1. A member is in doubt once its probe is overdue or has failed. The other members are then probed at once.
-/// 2. Only a *witness* turns the doubt into a verdict: another member that serves a probe sent after the doubt arose.
-///    An earlier answer proves nothing, because it may be the last one of the leader whom the doubted member waits for.
-/// 3. A member with a verdict is tried last until it serves. After two failures in a row, each with a witness, its
-///    connections are closed. A timeout counts for that only beside a quick witness: all members may be slow.
+/// 1. A member is suspect once its probe is overdue or has failed. The other members are then probed at once.
+/// 2. A suspect member is marked unfit only if there is a *witness*: another member that answers a probe sent after the
+///    suspicion arose. An earlier answer proves nothing, because it may be the last answer of a failed leader that the
+///    suspect member is waiting for.
+/// 3. An unfit member is tried last until it serves again. After two consecutive failures, each with a witness, its
+///    connections are closed. A timeout counts as such a failure only if the witness answered quickly, because all
+///    members may be slow.
 package struct GatewayHealth {
     package enum Action: Equatable {
         case probe(Int)
-        /// The member has begun to fail while another one serves.
+        /// Logs that the member has begun to fail while another member serves.
         case report(Int, error: String)
         case closeConnections(Int)
     }
@@ -27,24 +29,25 @@ package struct GatewayHealth {
     }
 
     private struct Member {
-        /// When the last probe was sent, and when it ended; `ended` is nil while that probe is open.
+        /// The times at which the last probe was sent and ended. `ended` is nil while that probe is in flight.
         var sent: NIODeadline = .distantPast
         var ended: NIODeadline? = .distantPast
-        /// The result of the last probe that has ended.
+        /// The failure of the last completed probe, or nil if that probe succeeded.
         var fault: Fault?
-        /// When the first of the faults came that have not counted as a strike; nil if there is none.
+        /// The time of the earliest probe failure that has not been counted as a strike, or nil if there is none.
         var failed: NIODeadline?
         var strikes: Int = 0
         var isUnfit: Bool = false
         var isReported: Bool = false
-        /// The member has got a connection since its last probe was sent.
+        /// Whether a client was connected to the member after its last probe was sent.
         var hasNewClient: Bool = false
 
-        /// When the open probe is overdue; nil if that would change nothing.
+        /// The time at which the probe in flight becomes overdue. It is nil if no probe is in flight or the member is
+        /// already unfit.
         var overdue: NIODeadline? { ended == nil && !isUnfit ? sent + GatewayHealth.quickTime : nil }
     }
 
-    /// A probe that takes longer is overdue.
+    /// A probe that takes longer than this time is overdue.
     private static let quickTime: TimeAmount = .milliseconds(500)
     private static let pause: TimeAmount = .seconds(2)
 
@@ -53,12 +56,13 @@ package struct GatewayHealth {
     /// - Parameter unfit: the members that were avoided when the probes last stopped.
     package init(count: Int, unfit: Set<Int> = []) { members = (0..<count).map { Member(isUnfit: unfit.contains($0)) } }
 
-    /// The members to try last. While all fail, none is worse than another.
+    /// The indexes of the members to try last. The set is empty while all members fail, because none is worse than
+    /// another.
     package var unfit: Set<Int> {
         members.allSatisfy { $0.fault != nil } ? [] : Set(members.indices.filter { members[$0].isUnfit })
     }
 
-    /// When `tick` has something to do; nil while all probes are open.
+    /// The time at which ``tick(at:)`` next has a probe to send, or nil while every member has a probe in flight.
     package var nextTick: NIODeadline? { members.indices.compactMap { nextProbe(of: $0) }.min() }
 
     package mutating func tick(at now: NIODeadline) -> [Action] {
@@ -73,11 +77,12 @@ package struct GatewayHealth {
 
     package mutating func connected(to index: Int) { members[index].hasNewClient = true }
 
-    /// - Parameter fault: nil if the member serves.
+    /// Records the result of a member's probe, and returns the actions that follow from it.
+    /// - Parameter fault: the probe's failure, or nil if the member serves.
     package mutating func probeEnded(_ index: Int, with fault: Fault?, at now: NIODeadline) -> [Action] {
         let member: Member = members[index]
         if let fault {
-            // A failure without a witness breaks the row.
+            // The previous failure had no witness, so the count of consecutive strikes starts again.
             if member.failed != nil { members[index].strikes = 0 }
             members[index].ended = now
             members[index].fault = fault
@@ -87,14 +92,16 @@ package struct GatewayHealth {
         members[index] = Member(sent: member.sent, ended: now, hasNewClient: member.hasNewClient)
         var actions: [Action] = []
         for other in members.indices where other != index {
-            // Members that have refused together have waited for a leader, and one of them is the first to serve again.
+            // Members that refused probes at the same time were all waiting for a leader. One of them has to recover
+            // first, which is no evidence against the others.
             if member.fault != nil, members[other].fault?.isTimeout == false { members[other].failed = nil }
             actions += judge(other, byProbeSent: member.sent, isQuick: now - member.sent <= Self.quickTime)
         }
         return actions
     }
 
-    /// Another member has served that probe.
+    /// Updates the state of the member at `index`, given that another member has successfully answered a probe sent at
+    /// `sent`.
     private mutating func judge(_ index: Int, byProbeSent sent: NIODeadline, isQuick: Bool) -> [Action] {
         if let overdue = members[index].overdue, overdue <= sent { members[index].isUnfit = true }
         guard let fault = members[index].fault, let failed = members[index].failed, failed <= sent else { return [] }
@@ -108,11 +115,11 @@ package struct GatewayHealth {
         return actions
     }
 
-    /// Nil while the member's probe is open.
+    /// Returns the time at which the member's next probe is due, or nil while its probe is in flight.
     private func nextProbe(of index: Int) -> NIODeadline? {
         let member: Member = members[index]
         guard let ended = member.ended else { return nil }
-        // A failure without a witness may be an election, whose end the gateway should see soon.
+        // A failure without a witness may be caused by an election, so probe again soon to see when it ends.
         guard member.fault == nil else { return ended + (member.isUnfit ? Self.pause : Self.quickTime) }
         let doubts: [NIODeadline] = members.flatMap { [$0.failed, $0.overdue] }.compactMap { $0 }
         let regular: NIODeadline = ended + (member.hasNewClient ? Self.quickTime : Self.pause)

@@ -5,19 +5,20 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import Synchronization
 
-/// Probes a gateway's members while it has clients without TLS. With TLS it has no certificate to do so.
-/// `GatewayHealth` decides when, and what follows from the answers.
+/// Probes the members behind a TCP gateway while the gateway has clients that do not use TLS. With TLS it cannot probe,
+/// because the gateway has no certificate. `GatewayHealth` decides when to probe, and what follows from the answers.
 final class GatewayMonitor: Sendable {
     private struct State {
-        /// By the member's index: the sockets to it, and to its clients.
+        /// The open channels to each member and to that member's clients, indexed like `urls`.
         var channels: [[ObjectIdentifier: any Channel]]
         var unfit: Set<Int> = []
         var lastConnection: NIODeadline = .distantPast
-        /// Nil while the gateway does not probe.
+        /// The current period of probing and its event loop, or nil while the gateway does not probe.
         var run: (loop: any EventLoop, bound: NIOLoopBound<Run>)?
     }
 
-    /// The probes, from a first client until there has been none for a while. Used on one event loop.
+    /// The state of one period of probing, which starts with the first client and ends when there has been no client
+    /// for a while. It is used on one event loop.
     private final class Run {
         let loop: any EventLoop
         var health: GatewayHealth
@@ -32,7 +33,8 @@ final class GatewayMonitor: Sendable {
     }
 
     private static let probeTime: TimeAmount = .seconds(2)
-    /// The probes go on for this long after a new connection, so that short connections lead to verdicts, too.
+    /// Probing continues at least this long after a new connection, so that unfit members are also detected when
+    /// clients connect only briefly.
     private static let shortestRun: TimeAmount = .seconds(4)
 
     private let urls: [ServerURL]
@@ -47,7 +49,8 @@ final class GatewayMonitor: Sendable {
 
     var unfit: Set<Int> { state.withLock { $0.unfit } }
 
-    /// Takes note of a connection without TLS, on its event loop.
+    /// Tracks a client connection without TLS to the member at `index`, and starts probing if necessary. Must be called
+    /// on the connection's event loop.
     func add(_ client: any Channel, _ member: any Channel, at index: Int) {
         guard urls.count > 1, !urls.contains(where: \.isSecure) else { return }
         for channel in [client, member] {
@@ -70,7 +73,7 @@ final class GatewayMonitor: Sendable {
         }
     }
 
-    /// Carries out the actions of an event, and sends the probes that are due.
+    /// Carries out `actions`, sends the probes that are due, and sets the timer for the next ones.
     private func advance(_ run: Run, after actions: [GatewayHealth.Action] = []) {
         guard !run.isOver else { return }
         let now: NIODeadline = .now()
@@ -85,7 +88,8 @@ final class GatewayMonitor: Sendable {
             return
         }
         let probes: [GatewayHealth.Action] = run.health.tick(at: now)
-        // Before the actions: a probe that fails at once comes back here, and sets the timer anew.
+        // Set the timer before performing the actions: a probe that fails at once re-enters this method, and sets a
+        // newer timer.
         if let next = run.health.nextTick {
             run.timer = run.loop.assumeIsolated().scheduleTask(deadline: max(next, now)) { [self] in advance(run) }
         }
@@ -113,11 +117,12 @@ final class GatewayMonitor: Sendable {
         }
     }
 
-    /// - Parameter finish: gets nil if the member serves.
+    /// Probes the member at `index` with a linearizable read, connecting first if necessary.
+    /// - Parameter finish: receives the failure, or nil if the member serves.
     private func probe(_ index: Int, in run: Run, _ finish: @escaping (GRPCStatus?) -> Void) {
         func read(_ probe: MemberProbe) {
             probe.read(within: Self.probeTime) { fault in
-                // The network may have lost this connection alone.
+                // After a timeout, reconnect for the next probe: the network may have lost only this connection.
                 if fault?.code == GRPCStatus.deadlineExceeded { run.probes.removeValue(forKey: index)?.close() }
                 finish(fault)
             }
@@ -126,7 +131,7 @@ final class GatewayMonitor: Sendable {
         run.probes.removeValue(forKey: index)?.close()
         let url: ServerURL = urls[index]
         var settings: ClientConfiguration = ClientConfiguration()
-        // A probe takes the way of the gateway's clients.
+        // A probe must take the same network path as the gateway's clients, so it uses no HTTP proxy.
         settings.connectTimeout = Self.probeTime
         settings.takesProxy = false
         GRPCClientConnection.connect(host: url.host, port: url.port, group: run.loop, configuration: settings)

@@ -3,9 +3,10 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// Merges the renewals of a lease by one user.
+/// Merges concurrent keep-alive requests of one user for one lease into a single call to the member.
 ///
-/// A request gets the response to a renewal that was sent after it came: an earlier one would promise too much time.
+/// A request always gets the response to a renewal that was sent after the request arrived, because an earlier response
+/// would promise too much remaining time.
 final class Renewals {
     typealias Waiter = (Result<Etcdserverpb_LeaseKeepAliveResponse, GRPCStatus>) -> Void
 
@@ -14,12 +15,12 @@ final class Renewals {
         let lease: Int64
     }
 
-    /// A renewal is repeated no longer than this: its client may be gone, and the lease must then expire.
+    /// How long a renewal is retried. Retries must stop because the client may be gone, and its lease must then expire.
     private static let retryTimeout: TimeAmount = .seconds(8)
 
     private let upstream: Upstream
     private let counters: ProxyCounters
-    /// For each renewal under way, those who wait for the next.
+    /// For each renewal in flight, the requests that arrived after it was sent and that wait for the next renewal.
     private var waiting: [Key: [Waiter]] = [:]
 
     init(_ upstream: Upstream, _ counters: ProxyCounters) {
@@ -46,9 +47,10 @@ final class Renewals {
     }
 }
 
-/// A client's stream of renewals.
+/// Serves one client's `LeaseKeepAlive` stream by passing its requests to `Renewals`.
 final class KeepAliveStream: ProxiedCall {
-    /// Requests without a response that has left, at which no more are read.
+    /// The proxy stops reading the stream when this many requests are in flight or have a response that is still
+    /// unsent.
     private static let limit: Int = 1000
 
     private let downstream: Downstream

@@ -3,32 +3,36 @@ internal import Logging
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Chooses the member for one event loop's calls. Used on that loop.
+/// Chooses the member that receives the calls of one event loop, and fails over to another member when necessary. It is
+/// used only on that loop.
 ///
-/// Sending new calls to another member does no harm, and one failed probe suffices. Leaving a member fails its open
-/// calls, and a quiet watch may find its revision compacted. So it must have failed after another one has served.
+/// Sending new calls to another member does no harm, so one failed probe suffices for that. Disconnecting from a member
+/// fails its open calls, and an idle watch may then find its revision compacted. So the proxy disconnects only from a
+/// member that fails again after another member has served.
 final class MemberChoice {
-    /// The time for a probe, and the pause between two.
+    /// The initial timeout of a probe, and also the pause between two probes.
     private static let probeTimeout: TimeAmount = .seconds(1)
-    /// The time for a probe grows to this while no member serves: all may be slow.
+    /// The probe timeout grows up to this limit while no member serves, because all members may be slow.
     private static let maxProbeTimeout: TimeAmount = .seconds(4)
-    /// How many times quicker another member must be than one that is left for its slowness.
+    /// The proxy leaves a slow member only if another member answers at least this many times faster.
     private static let slownessRatio: Int64 = 4
-    /// Silence after a call at which the member is greeted, and after the greeting at which new calls go elsewhere.
+    /// A member that stays silent this long after a call gets a health check. If it stays silent this long again, the
+    /// proxy looks for another member for new calls.
     private static let silenceTimeout: TimeAmount = .milliseconds(250)
 
     private let loop: any EventLoop
     private let endpoints: Endpoints
     private let search: MemberSearch
     private let logger: Logger
-    /// The others have calls left from when they were the current one.
+    /// The links to the current member, and to former members that still have open calls.
     private var links: [MemberLink] = []
     private var current: MemberLink?
-    /// Like a change that has failed since the last probe.
+    /// A harmless copy of a client's write that has failed since the last probe. The next probe uses it to test whether
+    /// the member accepts writes.
     private var pendingTrial: TrialWrite?
-    /// For each call of ``connect(_:)`` to an endpoint; longer after a failure.
+    /// The timeout of each request that ``connect(_:)`` sends to an endpoint. It doubles after a failure.
     private var connectTimeout: TimeAmount = MemberChoice.probeTimeout
-    /// New calls go to another member from now on.
+    /// Called when new calls start to go to a different member.
     var didMove: () -> Void = {}
 
     init(_ endpoints: Endpoints, _ settings: ClientConfiguration, on loop: any EventLoop, logger: Logger) {
@@ -38,15 +42,16 @@ final class MemberChoice {
         search = MemberSearch(endpoints, settings, on: loop, logger: logger)
     }
 
-    /// For a call that begins now; nil if ``connect(_:)`` must come first.
+    /// Returns the connection for a new call, or nil if ``connect(_:)`` must be called first.
     func connectionForCall() -> GRPCClientConnection? {
         guard let current, let connection = current.connectionWithCapacity else { return nil }
         awaitAnswer(from: current)
         return connection
     }
 
-    /// Adds a connection to the current member. Without one, takes the best endpoint that answers.
-    /// - Parameter finish: gets nil after a success.
+    /// Opens another connection to the current member. If there is no current member, connects to the best endpoint
+    /// that answers.
+    /// - Parameter finish: receives the failure, or nil on success.
     func connect(_ finish: @escaping (GRPCStatus?) -> Void) {
         let ending: (Result<MemberSearch.Found, GRPCStatus>) -> Void = { [self] result in
             if case .success(let found) = result { adopt(found.probe) }
@@ -59,7 +64,7 @@ final class MemberChoice {
                 all.count > 1 ? .read : .answer, among: all, within: connectTimeout, orAtLeast: .answers, ending)
         }
         awaitAnswer(from: current)
-        // It may serve the connections that it has, and take no further one.
+        // The current member may serve its existing connections but accept no new one, so fall back to the others.
         search.find(.answer, among: current.isFull ? [] : [current.url], within: connectTimeout) { [self] result in
             let rest: [ServerURL] = others(than: current).filter { url in
                 !links.contains { $0.url == url && $0.isFull }
@@ -69,8 +74,8 @@ final class MemberChoice {
         }
     }
 
-    /// Makes a member that serves the current one, unless it is so already.
-    /// - Parameter finish: gets the time of its probe.
+    /// Probes the current member, and switches to another member that serves if the probe fails.
+    /// - Parameter finish: receives the duration of the successful probe, or the failure.
     func findServing(
         within time: TimeAmount, except failed: MemberLink? = nil,
         _ finish: @escaping (Result<TimeAmount, GRPCStatus>) -> Void
@@ -90,7 +95,8 @@ final class MemberChoice {
         }
     }
 
-    /// A client's change has failed in a way that may be the member's own.
+    /// Records that a client's write has failed in a way that may be the member's fault, so that the next probe also
+    /// tests writes.
     func doubt(_ change: @autoclosure () -> TrialWrite?) { if pendingTrial == nil { pendingTrial = change() } }
 
     private func adopt(_ probe: MemberProbe) {
@@ -115,8 +121,11 @@ final class MemberChoice {
 
     // MARK: Leaving a member
 
-    /// A member that is still silent when another one has answered gets no new calls. If that one serves, it loses its
-    /// open ones a second later. One that is only far away or slow has sent something by then.
+    /// Starts a timer that detects a member that has stopped responding.
+    ///
+    /// A member that is still silent when another member has answered gets no new calls. If the other member also
+    /// serves linearizable reads, the silent member's open calls are failed a second later. A member that is merely
+    /// distant or slow has sent something by then.
     private func awaitAnswer(from link: MemberLink) {
         guard !exchange(&link.isAwaitingAnswer, with: true) else { return }
         let start: NIODeadline = .now()
@@ -142,8 +151,8 @@ final class MemberChoice {
         }
     }
 
-    /// Probes a member for as long as it is used.
-    /// - Parameter isOutdone: its last probe has failed, and another member has served since then.
+    /// Probes a member periodically for as long as its link is in use.
+    /// - Parameter isOtherServing: whether this member's last probe failed and another member has served since then.
     private func watch(_ link: MemberLink, within time: TimeAmount = probeTimeout, isOtherServing: Bool = false) {
         loop.assumeIsolated().scheduleTask(in: Self.probeTimeout) { [self] in
             link.tidy()
@@ -174,7 +183,8 @@ final class MemberChoice {
         }
     }
 
-    /// A member that serves reads but takes no change keeps its open calls, and new ones go to one that takes it.
+    /// Tests the current member with the pending trial write, if any. A member that serves reads but fails the write
+    /// keeps its open calls, while new calls go to a member that accepts the write.
     private func checkWrites(at link: MemberLink) {
         guard link === current, let change = pendingTrial.take(), let probe = link.probe else { return watch(link) }
         probe.attempt(change, within: Self.probeTimeout) { [self] fault in

@@ -2,25 +2,27 @@ internal import Base
 internal import MartletHTTP2
 internal import NIOCore
 
-/// One event loop's connections to one member: as many as its calls need. Used on that loop.
+/// The pool of one event loop's connections to one member, which grows to as many connections as the calls need. It is
+/// used only on that loop.
 final class MemberLink {
     private struct Entry {
         let probe: MemberProbe
-        /// Resets that are so long ago that the member no longer counts them.
+        /// The number of stream resets that are so old that the member no longer counts them against its limit.
         var expiredResets: Int = 0
 
         var connection: GRPCClientConnection { probe.connection }
     }
 
-    /// Open calls and recent resets of a connection. Clients can make the proxy reset all open calls at once, and a
-    /// member ends a connection, with the calls of all others, after 10,000 resets plus 1,000 a second.
+    /// The limit on the sum of a connection's open calls and recent stream resets. Clients can make the proxy reset all
+    /// open calls at once, and after 10,000 resets plus 1,000 a second a member closes the connection, which also fails
+    /// the calls of all other clients.
     private static let resetBudget: Int = 5_000
     private static let resetsPerSecond: Int = 500
     private static let connectionLimit: Int = 1_000
 
     let url: ServerURL
     private var entries: [Entry] = []
-    /// Whether a timer runs that looks for an answer.
+    /// Whether a timer is already running to check that this member responds.
     var isAwaitingAnswer: Bool = false
 
     init(_ url: ServerURL) { self.url = url }
@@ -33,7 +35,7 @@ final class MemberLink {
 
     func isSilent(since time: NIODeadline) -> Bool { entries.allSatisfy { $0.connection.load.lastRead < time } }
 
-    /// One stream of each connection stays free for probes.
+    /// A connection that can take another call, if there is one. One stream of each connection stays free for probes.
     var connectionWithCapacity: GRPCClientConnection? {
         entries.first { entry in
             let load: ConnectionLoad = entry.connection.load
@@ -42,10 +44,11 @@ final class MemberLink {
         }?.connection
     }
 
-    /// Nil unless it is open.
+    /// The probe of a connection that still takes calls, or nil if the link has no such connection.
     var probe: MemberProbe? { entries.first { $0.connection.takesCalls }?.probe }
 
-    /// To be called at most once a second. Closes the connections that are not needed.
+    /// Closes the connections that are no longer needed, and expires old stream resets. Must be called at most once a
+    /// second.
     func tidy() {
         let kept: GRPCClientConnection? = connectionWithCapacity
         for index in entries.indices {
@@ -61,6 +64,6 @@ final class MemberLink {
         for entry in spare { _ = entry.connection.close() }
     }
 
-    /// Fails the open calls.
+    /// Closes all connections to the member, which fails their open calls.
     func close() { for entry in exchange(&entries, with: []) { _ = entry.connection.close() } }
 }

@@ -7,13 +7,13 @@ internal import NIOPosix
 
 /// Fetches a member's `/metrics`, which etcd's proxy serves as its own. Used on its event loop.
 final class MemberMetrics {
-    /// For the connection, and again for the response.
+    /// The timeout for connecting to a member, and separately for its response.
     private static let timeout: TimeAmount = .seconds(3)
     private static let maxPageBytes: Int = 16 << 20
 
     private let endpoints: Endpoints
     private let loop: any EventLoop
-    /// Scrapes that overlap share one request.
+    /// The scrapes that wait for the page. Scrapes that overlap share one request to the member.
     private var waiters: [(String?) -> Void] = []
 
     init(_ endpoints: Endpoints, on loop: any EventLoop) {
@@ -21,7 +21,8 @@ final class MemberMetrics {
         self.loop = loop
     }
 
-    /// - Parameter finish: gets the page of the first endpoint that has one, or nil.
+    /// Fetches the metrics page from the first endpoint that serves one.
+    /// - Parameter finish: receives the page, or nil if no endpoint serves one.
     func fetch(_ finish: @escaping (String?) -> Void) {
         waiters.append(finish)
         if waiters.count == 1 { fetch(from: endpoints.all[...]) }
@@ -34,7 +35,8 @@ final class MemberMetrics {
         }
     }
 
-    /// The member shows the proxy a key's prefix, which those who scrape the proxy may have no right to.
+    /// Blanks the key prefix in the label of the quota metric. The member shows that prefix to the proxy, but the
+    /// proxy's scrapers may not be allowed to see it.
     private static func withoutKeys(_ page: String) -> String {
         let start: String = #"martlet_quota_filling_prefix_bytes{prefix=""#
         return page.split(separator: "\n", omittingEmptySubsequences: false).map { line in

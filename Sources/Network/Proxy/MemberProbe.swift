@@ -5,15 +5,17 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// A connection to a member, and the calls that show what its clients would get. Used on the connection's event loop.
+/// A connection to a member, with test calls that show whether the member would serve clients. It is used on the
+/// connection's event loop.
 final class MemberProbe {
-    /// The health service's response with that status.
+    /// The encoded response of the gRPC health service with the status `NOT_SERVING`.
     private static let notServing: [UInt8] = [0x08, 0x02]
     private static let range: [UInt8] = Etcdserverpb_RangeRequest.with {
         $0.key = Data("health".utf8)
         $0.countOnly = true
     }.bytes
-    /// etcd ignores it, and Martlet names it in a refusal.
+    /// A header with an invalid value that tells Martlet from etcd: etcd ignores the header, and Martlet refuses the
+    /// call with an error that names it.
     private static let marker: (name: String, value: String) = ("martlet-max-staleness-ms", "probe")
     private static let missingUser: [EtcdError?] = [.userEmpty, .permissionDenied]
 
@@ -28,8 +30,9 @@ final class MemberProbe {
 
     func close() { _ = connection.close() }
 
-    /// Asks the health service, which needs no quorum and so proves none.
-    /// - Parameter finish: gets a failure if the member does not answer, and false if it turns all clients away.
+    /// Calls the gRPC health service, which needs no quorum and therefore does not prove that the member has one.
+    /// - Parameter finish: receives a failure if the member does not answer, false if it refuses all clients, and true
+    ///   otherwise.
     func checkHealth(within time: TimeAmount, _ finish: @escaping (Result<Bool, GRPCStatus>) -> Void) {
         call("/grpc.health.v1.Health/Check", [], [], until: .now() + time) { result in
             switch result {
@@ -40,12 +43,14 @@ final class MemberProbe {
         }
     }
 
-    /// A linearizable read: the member reaches a quorum, has applied what is committed, and takes clients.
+    /// Makes a linearizable read, which shows that the member reaches a quorum, has applied the committed entries, and
+    /// accepts clients.
     ///
-    /// The proxy has no user. etcd misses one only after the quorum has confirmed the read, so its refusal is as good
-    /// as a response. Martlet refuses at once, and audits that. It gets `AuthStatus` instead, which needs no user and
-    /// is a linearizable read there; etcd would write that call to its log.
-    /// - Parameter finish: gets nil if the member serves.
+    /// The proxy has no user of its own. etcd checks the user only after the quorum has confirmed the read, so its
+    /// authentication error is as good as a response. Martlet refuses such a read at once, and writes the refusal to
+    /// its audit log. So Martlet is probed with `AuthStatus` instead, which needs no user and is a linearizable read
+    /// there. etcd would write that call to its raft log.
+    /// - Parameter finish: receives the failure, or nil if the member serves.
     func read(within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
         let end: NIODeadline = .now() + time
         let leader: (name: String, value: String) = ("hasleader", "true")
@@ -62,7 +67,8 @@ final class MemberProbe {
         }
     }
 
-    /// - Parameter finish: gets nil if the member would have made the change.
+    /// Sends a trial write to the member.
+    /// - Parameter finish: receives the failure, or nil if the member would have accepted the write.
     func attempt(_ change: TrialWrite, within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
         call("/etcdserverpb.KV/Txn", change.request, change.caller.headers, until: .now() + time) { finish($0.failure) }
     }
@@ -76,13 +82,13 @@ final class MemberProbe {
     }
 }
 
-/// A client's put, in the branch of a transaction that is never taken. It is authorized, checked for space and
-/// committed like the put, and changes nothing.
+/// A transaction that tests whether a member accepts a client's put, without changing any key. The put is in the branch
+/// that is never taken, so the request is authorized, checked against the quota and committed like the real put.
 struct TrialWrite {
     let caller: Caller
     let request: [UInt8]
 
-    /// Nil unless the call puts a key.
+    /// Creates the trial for a client's `Put` or `Txn` request. Returns nil if the request puts no key.
     init?(like message: [UInt8], to path: String, as caller: Caller) {
         func key(in txn: Etcdserverpb_TxnRequest?) -> Data? {
             ((txn?.success ?? []) + (txn?.failure ?? [])).lazy.map(\.requestPut.key).first { !$0.isEmpty }

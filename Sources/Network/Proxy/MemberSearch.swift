@@ -4,7 +4,8 @@ internal import MartletConnections
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Asks endpoints one after the other, each on a new connection. Used on one event loop.
+/// Finds a member that meets a need by probing the endpoints one after the other, each on a new connection. It is used
+/// on one event loop.
 final class MemberSearch {
     enum Need {
         case answer
@@ -13,9 +14,9 @@ final class MemberSearch {
     }
 
     enum Rank: Comparable {
-        /// It turns clients away, or holds their calls.
+        /// The member responds, but refuses clients or leaves their calls waiting.
         case answers
-        /// A learner, or a member without a quorum.
+        /// The member can serve only stale reads: it is a learner, or has no quorum.
         case servesStaleReads
         case meetsNeed
     }
@@ -23,7 +24,7 @@ final class MemberSearch {
     struct Found {
         let probe: MemberProbe
         let rank: Rank
-        /// The time of its last answer.
+        /// The duration of the last probe that the member answered.
         let took: TimeAmount
     }
 
@@ -40,10 +41,11 @@ final class MemberSearch {
         self.logger = logger
     }
 
+    /// Probes `urls` in turn until one of them meets `need`, and passes the best member found to `finish`.
     /// - Parameters:
-    ///   - time: for each call to an endpoint.
-    ///   - least: what will do if no endpoint meets the need.
-    ///   - best: the best so far that will do.
+    ///   - time: the timeout of each call to an endpoint.
+    ///   - least: the lowest rank that is acceptable if no endpoint meets the need.
+    ///   - best: the best acceptable member found so far; set by the recursive calls.
     func find(
         _ need: Need, among urls: [ServerURL], within time: TimeAmount, orAtLeast least: Rank = .meetsNeed,
         best: Found? = nil, _ finish: @escaping (Result<Found, GRPCStatus>) -> Void
@@ -69,7 +71,8 @@ final class MemberSearch {
         }
     }
 
-    /// - Parameter finish: gets the member if it answers, and the reason if it does not meet the need.
+    /// Connects to one endpoint and probes it.
+    /// - Parameter finish: receives the member if it answers, and the reason if it does not meet the need.
     private func examine(
         _ url: ServerURL, for need: Need, within time: TimeAmount, _ finish: @escaping (Found?, String?) -> Void
     ) {

@@ -2,11 +2,12 @@ internal import FoundationEssentials
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// A prefix that the keys of requests get, and those of responses lose.
+/// Confines a proxy's clients to the prefix of `--namespace`: it adds the prefix to the keys in requests, and strips it
+/// from the keys in responses.
 struct Namespace {
     let prefix: Data
 
-    /// An empty key stays empty, so that the member refuses it.
+    /// Prepends the prefix to `key`. An empty key stays empty, so that the member still refuses it.
     func add(_ key: inout Data) { if !key.isEmpty { key = prefix + key } }
 
     func add(_ key: inout Data, _ end: inout Data) {
@@ -22,7 +23,8 @@ struct Namespace {
         if event.hasPrevKv { strip(&event.prevKv.key) }
     }
 
-    /// - Parameter method: such as `etcdserverpb.KV/Put`.
+    /// Returns the encoded request with the prefix added to its keys.
+    /// - Parameter method: the gRPC method, such as `etcdserverpb.KV/Put`.
     func request(_ bytes: [UInt8], of method: Substring) throws -> [UInt8] {
         if prefix.isEmpty { return bytes }
         func change<Request: Message>(_ body: (inout Request) -> Void) throws -> [UInt8] {
@@ -33,7 +35,7 @@ struct Namespace {
         case "etcdserverpb.KV/Put": return try change { (put: inout Etcdserverpb_PutRequest) in add(&put.key) }
         case "etcdserverpb.KV/DeleteRange": return try change(add(delete:))
         case "etcdserverpb.KV/Txn": return try change(add(txn:))
-        // An empty name stands for keys, too.
+        // The name of a lock or an election gets the prefix even if it is empty, because keys are derived from it.
         case "v3lockpb.Lock/Lock":
             return try change { (lock: inout V3lockpb_LockRequest) in lock.name = prefix + lock.name }
         case "v3lockpb.Lock/Unlock": return try change { (unlock: inout V3lockpb_UnlockRequest) in add(&unlock.key) }
@@ -86,7 +88,7 @@ struct Namespace {
 
     private static func change<Changed: Message>(_ bytes: [UInt8], _ body: (inout Changed) -> Void) throws -> [UInt8] {
         var options: BinaryDecodingOptions = BinaryDecodingOptions()
-        // A field that a newer member knows could name keys.
+        // Drop unknown fields: a field that only a newer member knows could name keys outside the namespace.
         options.discardUnknownFields = true
         var message: Changed = try Changed(serializedBytes: bytes, options: options)
         body(&message)
@@ -115,7 +117,8 @@ struct Namespace {
 
     private func add(txn: inout Etcdserverpb_TxnRequest) {
         for (index, compare) in txn.compare.enumerated() {
-            // Unlike in a request, an empty key is valid here, and would begin before the prefix.
+            // Unlike in a request, an empty key is valid in a comparison. Without the prefix, its range would begin
+            // before the namespace.
             txn.compare[index].key = prefix + compare.key
             txn.compare[index].rangeEnd = added(compare.key, compare.rangeEnd).1
         }

@@ -5,20 +5,22 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Synchronization
 
-/// The figures of all event loops of a proxy.
+/// The metrics of a gRPC proxy, summed over all its event loops.
 final class ProxyCounters: Sendable {
     enum Figure: Int { case watchers, feeds, mergedEvents, mergedRenewals }
 
     private let values: Mutex<[Int]> = Mutex([0, 0, 0, 0])
 
-    /// Each reloads the files of a listener, or those for the members.
+    /// One function for each listener's TLS files, and one for the files used to dial members. Each starts a reload of
+    /// changed files and returns their status.
     let tlsFiles: Mutex<[@Sendable () -> [ReloadStatus]]> = Mutex([])
 
     func add(_ amount: Int, to figure: Figure) { values.withLock { $0[figure.rawValue] += amount } }
 
     var files: [ReloadStatus] { ReloadStatus.merged(tlsFiles.withLock { $0 }.flatMap { $0() }) }
 
-    /// A member's page and the proxy's. A family may stand only once, so the proxy's replaces the member's.
+    /// Returns a member's metrics page joined with the proxy's own. A metric family may appear only once, so the
+    /// proxy's family replaces the member's of the same name.
     func page(joining other: String) -> String {
         func family(of line: Substring) -> Substring {
             line.dropFirst(line.hasPrefix("#") ? "# HELP ".count : 0).prefix { $0 != " " && $0 != "{" }
@@ -52,11 +54,12 @@ final class ProxyCounters: Sendable {
     }
 }
 
-/// Serves one request for health or metrics on a connection.
+/// Serves a single HTTP/1.1 request for the proxy's health or metrics, and then closes the connection.
 final class ProxyPages: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
 
-    /// How long `/health` waits for a member that serves. A search among members that all hang takes longer.
+    /// How long `/health` waits for a member that serves. The limit is needed because a search takes longer when all
+    /// members hang.
     private static let healthTime: TimeAmount = .seconds(5)
     private static let metricsType: String = "text/plain; version=0.0.4"
 
@@ -87,8 +90,8 @@ final class ProxyPages: ChannelInboundHandler {
         Self.answer(request.uri, upstream, counters, respond: respond)
     }
 
-    /// Also for requests over HTTP/2.
-    /// - Parameter respond: gets the status, the type and the text, once.
+    /// Answers a request for a health or metrics page, whether it came over HTTP/1.1 or HTTP/2.
+    /// - Parameter respond: called once, with the status, the content type and the body.
     static func answer(
         _ uri: String, _ upstream: Upstream, _ counters: ProxyCounters,
         respond: @escaping (HTTPResponseStatus, String, String) -> Void
@@ -98,7 +101,8 @@ final class ProxyPages: ChannelInboundHandler {
         case "/metrics":
             upstream.metrics.fetch { page in
                 if let page { return respond(.ok, metricsType, counters.page(joining: page)) }
-                // Members that serve may have their metrics at another port.
+                // Healthy members may serve their metrics at another port, so a missing page is an error only if no
+                // member serves.
                 upstream.awaitService(for: .zero) { fault in
                     if fault == nil { return respond(.ok, metricsType, counters.page) }
                     respond(.internalServerError, "text/plain", "no member serves its metrics; see /proxy/metrics\n")

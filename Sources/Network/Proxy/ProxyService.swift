@@ -8,17 +8,17 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import SwiftProtobuf
 
-/// A client's call, as the proxy serves it.
+/// A client's call that the proxy is serving. `ProxyService` passes the events of the client's stream to it.
 protocol ProxiedCall: AnyObject {
     func receive(_ message: [UInt8])
     func halfClosed()
-    /// All that was sent has left.
+    /// Called when all queued responses have been written to the client.
     func drained()
-    /// The call is over: releases what it has upstream.
+    /// Called when the call is over, to release the calls and watches that it has at the member.
     func close()
 }
 
-/// The way back to a client.
+/// The client's side of a proxied call, used to send responses and to end the call.
 struct Downstream {
     let connection: ServerConnection
     let stream: StreamID
@@ -48,7 +48,7 @@ final class ProxyService: GRPCService {
         let stream: StreamID
     }
 
-    /// Every method of etcd's packages, by its number here.
+    /// Every method of etcd's gRPC services. A call identifies its method by the index in this array.
     private static let methods: [(path: String, definition: Google_Protobuf_MethodDescriptorProto)] =
         ServiceDefinitions.files.filter { !$0.package.hasPrefix("grpc.reflection") }.flatMap { file in
             file.service.flatMap { service in service.method.map { ("/\(file.package).\(service.name)/\($0.name)", $0) }
@@ -63,8 +63,9 @@ final class ProxyService: GRPCService {
     private let renewals: Renewals
     private let memory: MemoryShare
     private var calls: [CallKey: any ProxiedCall] = [:]
-    /// By connection, the memory of the calls that may last until their own client makes another one. They do not count
-    /// as its work, or that other call would wait behind them.
+    /// For each connection, the bytes held by long-lived calls (locks, campaigns and streamed responses), which may
+    /// last until their own client makes another call. They do not count as the connection's work in progress, or that
+    /// other call would wait behind them.
     private var lastingBytes: [UInt32: Int] = [:]
 
     init(_ settings: GRPCProxy.Settings, _ upstream: Upstream, _ counters: ProxyCounters, memory: MemoryBudget) {
@@ -84,8 +85,8 @@ final class ProxyService: GRPCService {
         return Self.methods[number].definition.clientStreaming ? .streaming(number) : .unary(number)
     }
 
-    /// gRPC has one text for a request that the member refuses for its size, and for a response that the proxy does.
-    /// Clients take it for the former.
+    /// Rewords the error for a response that exceeds the proxy's size limit. gRPC uses the same text when a member
+    /// refuses an oversized request, and clients would assume that case.
     func clientStatus(for status: GRPCStatus) -> GRPCStatus {
         let limit: Int = settings.client.maxMessageBytes
         guard status.message.hasSuffix(" vs. \(limit))"), status.answer == .anyRequestTooLarge else { return status }
@@ -179,13 +180,14 @@ final class ProxyService: GRPCService {
     }
 }
 
-/// A call with one request, passed on once and never repeated.
+/// Forwards a call with a single request to the member, and its responses to the client. The call is never retried.
 private final class Relay: ProxiedCall {
-    /// A client that gives up after this time may have met a member that takes no changes.
+    /// If a client cancels its call after waiting at least this long, the proxy suspects that the member accepts no
+    /// writes.
     private static let longWait: TimeAmount = .milliseconds(500)
 
     private let downstream: Downstream
-    /// Releases its memory in the accounts.
+    /// Releases the memory that this call is charged for.
     private let release: () -> Void
     private let path: String
     private let request: [UInt8]
@@ -212,7 +214,8 @@ private final class Relay: ProxiedCall {
                 guard let response = try? downstream.service.namespace.response(message, of: path.dropFirst()) else {
                     return downstream.end(.undecodable)
                 }
-                // The member sends no more than its window until the client has taken this.
+                // Pause until the client has taken this response. Meanwhile the member can send at most its
+                // flow-control window.
                 if isStreamed { upstream?.setPaused(true) }
                 downstream.send(response)
             case .ended(let status):

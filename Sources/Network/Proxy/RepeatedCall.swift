@@ -3,8 +3,9 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// A call that the proxy makes for one message of a client's stream, and that is safe to repeat. A failure would end
-/// the stream with all that it carries, so the call outlasts a stall, an election and a change of the member.
+/// A call to a member that the proxy retries until it succeeds. The proxy makes it for one message of a client's
+/// stream, and it must be safe to retry. A failure would end the client's stream with all its watches or leases, so the
+/// retries continue through a stall, an election and a switch to another member.
 final class RepeatedCall {
     private static let attemptTime: TimeAmount = .seconds(10)
 
@@ -14,10 +15,11 @@ final class RepeatedCall {
     private let caller: Caller
     private let end: NIODeadline
     private var attempt: UpstreamCall?
-    /// Nil when it is over.
+    /// The completion handler, or nil once the call has completed or been cancelled.
     private var finish: ((Result<[UInt8], GRPCStatus>) -> Void)?
 
-    /// - Parameter end: after which no attempt begins.
+    /// Starts the call.
+    /// - Parameter end: the deadline after which the call is no longer retried.
     @discardableResult init<Response: Message>(
         _ method: String, _ request: some Message, as caller: Caller, at upstream: Upstream,
         until end: NIODeadline = .distantFuture, _ finish: @escaping (Result<Response, GRPCStatus>) -> Void
@@ -41,7 +43,7 @@ final class RepeatedCall {
         upstream.repeatedCalls[ObjectIdentifier(self)] = nil
     }
 
-    /// Gives up the attempt at the former member.
+    /// Cancels the attempt in flight at the former member, and sends the call again to the current member.
     func move() {
         guard attempt?.isOpen == true else { return }
         attempt.take()?.cancel()
@@ -69,13 +71,13 @@ final class RepeatedCall {
                 if fault == nil { retry(after: status) } else { complete(.failure(status)) }
             }
         }
-        // No other attempt mends these: the client or the operator has to.
+        // A retry cannot fix an exceeded quota or a stale token: the operator or the client has to.
         let lasts: Bool = status.isOverQuota || status.answer?.isStaleLogin == true
         if status.isTransient, !lasts { retry(after: status) } else { complete(.failure(status)) }
     }
 
     private func retry(after status: GRPCStatus) {
-        // etcd's Go client tries again only after this code.
+        // Report the failure as `Unavailable`, because etcd's Go client retries only after that code.
         guard .now() < end else { return complete(.failure(.retryable(status.message))) }
         upstream.loop.assumeIsolated().scheduleTask(in: Upstream.retryInterval) { [self] in send() }
     }

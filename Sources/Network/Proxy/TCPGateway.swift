@@ -21,15 +21,15 @@ package final class TCPGateway: Sendable {
             self.weight = weight
         }
 
-        /// Throws unless it ends a handshake with a certificate that `tls` accepts. Whether it would then serve a
-        /// client without a certificate does not matter.
+        /// Throws unless the target completes a TLS handshake with a certificate that `tls` accepts. It does not matter
+        /// whether the target would then serve a client without a certificate.
         package func verify(by tls: ClientTLS, on loop: any EventLoop) async throws {
             guard url.isSecure else { throw ValueError("it does not use TLS") }
             try await tls.ready(on: loop).get()
             let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TCPGateway.connectTimeout)
             try await bootstrap.dial(url.host, port: url.port, on: loop).flatMap { channel in
                 let verified: EventLoopPromise<Void> = loop.makePromise()
-                // A channel that has closed already gives its handlers no event.
+                // A channel that has already closed sends no event to new handlers, so watch its close future.
                 channel.closeFuture.whenComplete { _ in verified.fail(ChannelError.eof) }
                 do { try tls.install(on: channel, host: url.host, verified: verified) } catch { verified.fail(error) }
                 return verified.futureResult.always { _ in channel.close(promise: nil) }
@@ -38,14 +38,14 @@ package final class TCPGateway: Sendable {
     }
 
     private static let connectTimeout: TimeAmount = .seconds(2)
-    /// The type of the record with which a client of TLS begins.
+    /// The type of a TLS handshake record, which is the first byte that a TLS client sends.
     private static let tlsHandshake: UInt8 = 22
 
     private let targets: [Target]
     private let retryDelay: TimeAmount
     private let logger: Logger
     private let monitor: GatewayMonitor
-    /// Until when each target is avoided.
+    /// The round-robin counter, and for each failed target the time until which it is avoided.
     private let state: Mutex<(turn: Int, avoided: [Int: NIODeadline])> = Mutex((0, [:]))
 
     package init(_ targets: [Target], retryDelay: TimeAmount, logger: Logger) {
@@ -67,14 +67,16 @@ package final class TCPGateway: Sendable {
         ) { $0.bind(address: Listener.address(of: url.host), port: url.port) }.get()
     }
 
-    /// Those that have failed come last, and are still tried: all may have been restarted.
+    /// Returns the indexes of the targets in the order to try them. Failed targets come last but are still tried,
+    /// because all members may have been restarted.
     private func order() -> [Int] {
         let unfit: Set<Int> = monitor.unfit
         return state.withLock { state in
             state.turn += 1
             let now: NIODeadline = .now()
             func rank(_ index: Int) -> (Int, UInt16, Double, Int) {
-                // The least of these draws is each one's with the probability of its weight.
+                // This is a weighted random order: each target has the smallest draw with a probability proportional to
+                // its weight.
                 let draw: Double =
                     targets[index].weight == 0
                     ? .infinity : -log(Double.random(in: .ulpOfOne...1)) / Double(targets[index].weight)
@@ -112,7 +114,7 @@ package final class TCPGateway: Sendable {
                     forwarder.begin(from: client, to: member)
                     forwarder.whenFirstByteIsRead { [self] byte in
                         guard byte == Self.tlsHandshake else { return monitor.add(client, member, at: index) }
-                        // A member answers a handshake in any state, unless its process hangs.
+                        // A member answers a TLS handshake in any state, so silence means that its process hangs.
                         client.eventLoop.assumeIsolated().scheduleTask(in: Self.connectTimeout) { [self] in
                             guard back.firstByte == nil, member.isActive else { return }
                             avoid(index, because: "it does not answer a TLS handshake")

@@ -4,7 +4,8 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// The headers of a client's call that go on to the member.
+/// The headers of a client's call that the proxy forwards to the member: the auth token, and whether a leader is
+/// required.
 struct Caller: Hashable {
     var token: String?
     var requiresLeader: Bool = false
@@ -19,7 +20,8 @@ struct Caller: Hashable {
     }
 }
 
-/// A call to a member, which may still wait for its connection. Its handler is not called after `cancel`.
+/// A call from the proxy to a member, which may still be waiting for a connection. Its handler is not called after
+/// `cancel`.
 final class UpstreamCall {
     fileprivate var stream: GRPCClientStream?
     fileprivate var handler: ((GRPCClientStream.Event) -> Void)?
@@ -34,16 +36,18 @@ final class UpstreamCall {
     }
 }
 
-/// One event loop's calls to the members. Used on its loop.
+/// Sends the calls of one event loop to the current member, and queues them while no connection is available. It is
+/// used only on that loop.
 final class Upstream {
     private typealias Waiter = (
         call: UpstreamCall, end: NIODeadline, resume: (Result<GRPCClientConnection, GRPCStatus>) -> Void
     )
 
-    /// How long a call waits while no endpoint answers: a member that restarts is back by then.
+    /// How long a call waits while no endpoint answers. A member that is restarting is back within this time.
     private static let longestWait: TimeAmount = .seconds(10)
     static let retryInterval: TimeAmount = .milliseconds(200)
-    /// How long no member must serve before a stream hears of it: more than an election takes.
+    /// How long no member must have served before a client's stream gets an error. This is longer than an election
+    /// takes.
     private static let electionTime: TimeAmount = .seconds(4)
     private static let serviceCheck: (time: TimeAmount, pause: TimeAmount) = (.seconds(2), .milliseconds(500))
 
@@ -52,7 +56,8 @@ final class Upstream {
     let metrics: MemberMetrics
     var repeatedCalls: [ObjectIdentifier: RepeatedCall] = [:]
     private let logger: Logger
-    /// One for each call of a client, whose number is limited.
+    /// The calls that wait for a connection. The queue is bounded because each entry belongs to a client's call, and
+    /// those are limited.
     private var waiters: ArraySlice<Waiter> = []
     private var isConnecting: Bool = false
     private var awaitingService: [(end: NIODeadline, finish: (GRPCStatus?) -> Void)] = []
@@ -67,8 +72,8 @@ final class Upstream {
         choice.didMove = { [unowned self] in for call in Array(repeatedCalls.values) { call.move() } }
     }
 
-    /// Waits until the current member is one that serves. All who wait share the probes.
-    /// - Parameter finish: gets the reason if none has served after `patience`.
+    /// Waits until the current member is one that serves. All waiting callers share the same probes.
+    /// - Parameter finish: receives nil on success, or the reason if no member has served within `timeout`.
     func awaitService(for timeout: TimeAmount = electionTime, _ finish: @escaping (GRPCStatus?) -> Void) {
         awaitingService.append((.now() + timeout, finish))
         if !isCheckingService { checkService() }
@@ -90,7 +95,9 @@ final class Upstream {
         }
     }
 
-    /// - Parameter endsRequests: false for a call that sends further messages.
+    /// Starts a call to the current member with `message` as its first request, and passes the call's events to
+    /// `handler`.
+    /// - Parameter endsRequests: false for a streaming call that sends further messages.
     @discardableResult func open(
         _ path: String, _ message: [UInt8], headers: [(name: String, value: String)], deadline: NIODeadline? = nil,
         endsRequests: Bool = true, _ handler: @escaping (GRPCClientStream.Event) -> Void
@@ -100,7 +107,7 @@ final class Upstream {
         let bound: NIOLoopBound<UpstreamCall> = NIOLoopBound(call, eventLoop: loop)
         let deliver: @Sendable (GRPCClientStream.Event) -> Void = { [loop] event in
             guard case .ended = event else { return bound.value.handler?(event) ?? () }
-            // Never before `open` has returned.
+            // Deliver the end asynchronously, so that the handler never sees it before `open` has returned.
             loop.execute {
                 bound.value.stream = nil
                 bound.value.handler.take()?(event)
@@ -119,7 +126,7 @@ final class Upstream {
         return call
     }
 
-    /// A call with one response.
+    /// Makes a unary call to the current member, and passes the decoded response to `finish`.
     @discardableResult func call<Response: Message>(
         _ method: String, _ request: some Message, as caller: Caller = Caller(nil),
         _ finish: @escaping (Result<Response, GRPCStatus>) -> Void
@@ -147,7 +154,7 @@ final class Upstream {
         if !isConnecting { serveWaiters() }
     }
 
-    /// Connects for as long as calls wait.
+    /// Gives connections to the waiting calls, and keeps opening connections for as long as calls are waiting.
     private func serveWaiters() {
         isConnecting = true
         while let waiter = waiters.first {
@@ -174,7 +181,8 @@ final class Upstream {
         }
     }
 
-    /// - Returns: false if no connection has room.
+    /// Starts a waiting call on an existing connection.
+    /// - Returns: false if no connection has capacity for another call.
     private func resume(_ waiter: Waiter) -> Bool {
         guard let connection = choice.connectionForCall() else { return false }
         waiter.resume(.success(connection))
@@ -183,7 +191,7 @@ final class Upstream {
 }
 
 extension Message {
-    /// Encoding fails only for a missing required field, which proto3 does not have.
+    /// The encoded message. Encoding fails only for a missing required field, which proto3 does not have.
     var bytes: [UInt8] { (try? serializedBytes()) ?? [] }
 }
 
@@ -195,7 +203,7 @@ extension GRPCStatus {
         GRPCStatus(code: GRPCStatus.unavailable, message: message)
     }
 
-    /// The error of the table that it stands for, if any.
+    /// The etcd error that this status stands for, if any.
     var answer: EtcdError? { GRPCCode(rawValue: code).flatMap { EtcdError.recognized(code: $0, message: message) } }
 
     var isLackOfLeader: Bool { answer == .noLeader }
@@ -203,7 +211,7 @@ extension GRPCStatus {
     var isTooLarge: Bool { [.anyRequestTooLarge, .anyResponseTooLarge, .anyProxiedResponseTooLarge].contains(answer) }
     var isOverQuota: Bool { answer == .noSpace }
 
-    /// Whether the member or the connection is at fault, and not the request or its user.
+    /// Whether the failure is the fault of the member or the connection, and not of the request or its user.
     var isTransient: Bool { Self.transientCodes.contains(code) && !isTooLarge }
 
     private static let transientCodes: [UInt8] = [

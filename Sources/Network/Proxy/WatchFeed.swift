@@ -4,12 +4,14 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// A client's watch.
+/// One watch of a client. It receives its events from a `WatchFeed`, which it may share with other watchers.
 final class Watcher {
-    /// What watches must have in common to be merged. With the token in it, no event passes between users.
+    /// The properties that watches must have in common to share a feed. The auth token is one of them, so no event
+    /// passes between users.
     struct Subject: Hashable {
         var caller: Caller
-        /// In the namespace, without ID, revision, progress and fragments.
+        /// The create request with the namespace added to its keys, and without the watch ID, the start revision and
+        /// the options for progress and fragments.
         var request: Etcdserverpb_WatchCreateRequest
     }
 
@@ -17,11 +19,12 @@ final class Watcher {
     let subject: Subject
     let wantsProgress: Bool
     let takesFragments: Bool
-    /// The stream lets go of its watchers when it closes.
+    /// The client's stream. This strong reference does not leak, because the stream drops its watchers when it closes.
     let stream: WatchStream
-    /// The first revision that it has not been sent.
+    /// The first revision that has not been sent to the client yet.
     var next: Int64
-    /// Nil while its client is behind.
+    /// The feed that delivers this watcher's events, or nil while the watcher is paused because its client reads too
+    /// slowly.
     fileprivate(set) weak var feed: WatchFeed?
 
     init(id: Int64, _ subject: Subject, _ request: Etcdserverpb_WatchCreateRequest, next: Int64, on stream: WatchStream)
@@ -37,14 +40,16 @@ final class Watcher {
     func detach() { feed.take()?.remove(self) }
 }
 
-/// The watches that an event loop has at the member.
+/// The set of watches (feeds) that one event loop has open at the member. It attaches each client's watcher to a
+/// suitable feed, and opens a new feed if there is none.
 ///
-/// The proxy keeps no events. A watcher that is behind gets a feed of its own from the member's history, and that is
-/// merged with another one when both have reached the same revision.
+/// The proxy stores no events. A watcher that lags gets a feed of its own, which reads from the member's history. That
+/// feed is merged with another one when both have reached the same revision.
 final class WatchFeeds {
-    /// How long no member serves before the streams that require a leader are told, and the pause between two probes.
+    /// `limit` is how long no member must have served before the streams that require a leader are ended. `pause` is
+    /// the time between two probes.
     private static let outage: (limit: TimeAmount, pause: TimeAmount) = (.seconds(20), .seconds(5))
-    /// A cluster that is merely slow answers in this time.
+    /// The timeout of a probe, which is long enough for a cluster that is merely slow.
     private static let probeTime: TimeAmount = .seconds(8)
 
     let upstream: Upstream
@@ -69,7 +74,9 @@ final class WatchFeeds {
         if watcher.subject.caller.requiresLeader, !exchange(&isSupervising, with: true) { supervise() }
     }
 
-    /// Members that hang, or are down, end no stream, and the proxy answers its clients' pings.
+    /// Probes the cluster periodically, and ends the streams that require a leader after a long outage. Clients cannot
+    /// detect the outage themselves: members that hang or are down end no stream, and the proxy answers the clients'
+    /// pings.
     private func supervise(unservedSince: NIODeadline? = nil) {
         upstream.loop.assumeIsolated().scheduleTask(in: Self.outage.pause) { [self] in
             isSupervising = feeds.keys.contains(where: \.caller.requiresLeader)
@@ -87,17 +94,18 @@ final class WatchFeeds {
     }
 }
 
-/// One watch at the member, for all watchers of its subject that need nothing before `next`.
+/// One watch at the member, shared by the watchers that have the same subject and need no revision before `next`.
 final class WatchFeed {
     private let subject: Watcher.Subject
     private unowned let all: WatchFeeds
     private(set) var next: Int64
-    /// Behind the member's last answer to a request for progress, where the watch resumes. It filters no events: an old
-    /// etcd may answer ahead of them.
+    /// The revision after the member's last answer to a progress request, from which the watch resumes after a
+    /// reconnect. It is not used to filter events, because an old etcd may send that answer ahead of the events.
     private var confirmed: Int64 = 0
     private var watchers: [ObjectIdentifier: Watcher] = [:]
     private var call: UpstreamCall?
-    /// By stream, so that a client that asks again and again is kept once.
+    /// The callbacks that wait for a progress response. They are keyed by stream, so a client that asks repeatedly has
+    /// only one entry.
     private var awaitingProgress: [ObjectIdentifier: (Etcdserverpb_ResponseHeader) -> Void] = [:]
 
     fileprivate init(_ subject: Watcher.Subject, from next: Int64, in all: WatchFeeds) {
@@ -124,7 +132,8 @@ final class WatchFeed {
         if all.feeds[subject]?.isEmpty == true { all.feeds[subject] = nil }
     }
 
-    /// A member that is still catching up does not answer, as it would not answer the client.
+    /// Requests a progress notification from the member. A member that is still catching up does not answer, just as it
+    /// would not answer the client directly.
     func requestProgress(for stream: WatchStream, _ waiter: @escaping (Etcdserverpb_ResponseHeader) -> Void) {
         awaitingProgress[ObjectIdentifier(stream)] = waiter
         askForProgress()
@@ -155,14 +164,15 @@ final class WatchFeed {
     private func lost(_ status: GRPCStatus) {
         call = nil
         if status.isTooLarge {
-            // The next attempt would get the same response. It may lie before what a later watcher needs.
+            // A retry would get the same oversized response, so cancel the watchers. Those that need only later
+            // revisions may be unaffected, and get a new feed.
             let cause: Etcdserverpb_WatchResponse = .with { $0.cancelReason = status.cancelReason }
             return dissolve(as: cause, keepingFrom: next == .max ? nil : next + 1)
         }
         if status.answer == .accessChanged { return endStreams(status) }
         if status.code == GRPCStatus.unauthenticated { return endStreams(Self.stale) }
         guard status.isLackOfLeader else { return reopen() }
-        // Go's client gives up all watches of a stream after this status, so it must hold for all members.
+        // Go's client gives up all watches of a stream after "no leader", so send that only if no member serves.
         all.upstream.awaitService { [self] fault in
             if fault == nil { reopen() } else { endStreams(status) }
         }
@@ -174,7 +184,8 @@ final class WatchFeed {
         }
     }
 
-    /// Clients open their watches again after it, with the tokens that they have now.
+    /// The status that ends a stream whose token has expired. Clients react by reopening their watches with their
+    /// current tokens.
     private static let stale: GRPCStatus = .retryable("grpc-proxy: the token of a watch has expired")
 
     fileprivate func endStreams(_ status: GRPCStatus) {
@@ -185,7 +196,7 @@ final class WatchFeed {
 
     private func take(_ response: Etcdserverpb_WatchResponse) {
         if response.canceled || response.compactRevision != 0 { return cancelled(response) }
-        // A request for progress may have been lost with the former call.
+        // Resend a pending progress request, which may have been lost with the previous call.
         if response.created { return awaitingProgress.isEmpty ? () : askForProgress() }
         if response.events.isEmpty, response.watchID == -1 {
             confirmed = response.header.revision + 1
@@ -193,7 +204,7 @@ final class WatchFeed {
             return
         }
         var shared: Etcdserverpb_WatchResponse = .with { $0.header = response.header }
-        // An old member that is behind may begin before the revision that it was asked for.
+        // A lagging member of an old version may send events from before the requested revision.
         shared.events = response.events.filter { $0.kv.modRevision >= next }
         guard let last = response.events.isEmpty ? response.header.revision : shared.events.last?.kv.modRevision,
             last + 1 >= next
@@ -205,7 +216,7 @@ final class WatchFeed {
         confirmed = 0
         let bytes: [UInt8] = shared.bytes
         all.counters.add(shared.events.count * (watchers.count - 1), to: .mergedEvents)
-        // Watchers leave meanwhile, and with them perhaps their streams.
+        // Iterate over a copy: during delivery watchers can detach, and their streams can close.
         for watcher in Array(watchers.values) where watcher.feed === self {
             watcher.stream.deliver(shared, bytes, through: last, to: watcher)
         }
@@ -224,8 +235,9 @@ final class WatchFeed {
         dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
     }
 
-    /// Cancels its watchers, and not their streams.
-    /// - Parameter revision: one that joined at this or a later one has not lost anything, and gets another feed.
+    /// Cancels the watchers of this feed, but leaves their streams open.
+    /// - Parameter revision: a watcher that needs only this revision or later ones has lost no events, and is attached
+    ///   to another feed instead.
     private func dissolve(as cause: Etcdserverpb_WatchResponse, keepingFrom revision: Int64?) {
         let leaving: [Watcher] = Array(watchers.values)
         for watcher in leaving { watcher.detach() }
@@ -240,6 +252,6 @@ final class WatchFeed {
 }
 
 extension GRPCStatus {
-    /// As etcd words it in the response that cancels a watch.
+    /// The status as the text that etcd puts in the response that cancels a watch.
     var cancelReason: String { "rpc error: code = \((GRPCCode(rawValue: code) ?? .unknown).name) desc = \(message)" }
 }

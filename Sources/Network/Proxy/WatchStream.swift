@@ -4,9 +4,10 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// A client's stream of watches.
+/// Serves one client's `Watch` stream: it creates and cancels the client's watchers, and sends them the events of their
+/// feeds.
 final class WatchStream: ProxiedCall {
-    /// Bytes that have not left, at which its watchers wait until all have.
+    /// When this many bytes are unsent, the stream's watchers pause until the whole backlog has been written.
     private static let backlogLimit: Int = 8 << 20
     private static let watcherLimit: Int = 100_000
 
@@ -16,7 +17,8 @@ final class WatchStream: ProxiedCall {
     private var nextID: Int64 = 0
     private var backlog: Int = 0
     private var paused: [Watcher] = []
-    /// While a watch is being checked, the requests behind it wait, and no more are read.
+    /// The permission check in flight for a new watch. While it runs, later requests wait in `requests` and no more are
+    /// read.
     private var check: RepeatedCall?
     private var requests: ArraySlice<[UInt8]> = []
     private var isClosed: Bool = false
@@ -31,7 +33,7 @@ final class WatchStream: ProxiedCall {
         work()
     }
 
-    /// Its watches go on.
+    /// Does nothing: the watches continue after the client has stopped sending requests.
     func halfClosed() {}
 
     func close() {
@@ -75,8 +77,9 @@ final class WatchStream: ProxiedCall {
 
     // MARK: Creating and cancelling
 
-    /// The member is asked whether the user may read the keys now, because a feed that it joins may be older than the
-    /// loss of that right. A transaction checks the steps of both branches, and reads nothing for the one not taken.
+    /// Starts to create a watch by asking the member whether the user may read its keys now. The check is needed
+    /// because the watch may join a feed that was opened before the user lost that permission. The range is in the
+    /// untaken branch of a transaction, where its permissions are checked but nothing is read.
     private func create(_ request: Etcdserverpb_WatchCreateRequest) {
         var subject: Watcher.Subject = Watcher.Subject(caller: downstream.caller, request: .init())
         (subject.request.key, subject.request.rangeEnd) = feeds.namespace.added(
@@ -94,7 +97,7 @@ final class WatchStream: ProxiedCall {
         check = RepeatedCall("KV/Txn", txn, as: downstream.caller, at: feeds.upstream) {
             [self] (result: Result<Etcdserverpb_TxnResponse, GRPCStatus>) in
             guard result.failure?.isOverQuota == true else { return checked(request, subject, result.map(\.header)) }
-            // Old releases of etcd refuse every transaction then.
+            // Old releases of etcd refuse every transaction while they are over their quota, so check with a range.
             check = RepeatedCall("KV/Range", range, as: downstream.caller, at: feeds.upstream) {
                 [self] (counted: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
                 checked(request, subject, counted.map(\.header))
@@ -109,7 +112,7 @@ final class WatchStream: ProxiedCall {
         check = nil
         switch result {
         case .success(let header): created(request, subject, header)
-        // The client has asked for this end.
+        // The client requires a leader, so it wants its stream to end when there is none.
         case .failure(let status) where status.isLackOfLeader: return downstream.end(status)
         case .failure(let status): refuse(status.cancelReason, Etcdserverpb_ResponseHeader())
         }
@@ -160,7 +163,8 @@ final class WatchStream: ProxiedCall {
             }.bytes)
     }
 
-    /// - Parameter cause: the member's response, if it is the one that cancels.
+    /// Removes a watcher, and tells the client that the watch is cancelled.
+    /// - Parameter cause: the member's response if the member has cancelled the watch, otherwise an empty response.
     func cancel(_ id: Int64, as cause: Etcdserverpb_WatchResponse) {
         guard let watcher = watchers.removeValue(forKey: id) else { return }
         watcher.detach()
@@ -174,17 +178,18 @@ final class WatchStream: ProxiedCall {
 
     // MARK: Events and progress
 
+    /// Sends a feed's response to one watcher, or pauses the watcher if the client reads too slowly.
     /// - Parameters:
-    ///   - response: events, or none for progress; without a watch's ID.
-    ///   - bytes: its encoding.
-    ///   - last: the revision through which it is complete.
+    ///   - response: the events, or none for a progress notification. It has no watch ID.
+    ///   - bytes: the encoded `response`.
+    ///   - last: the revision up to which the response is complete.
     func deliver(_ response: Etcdserverpb_WatchResponse, _ bytes: [UInt8], through last: Int64, to watcher: Watcher) {
         guard last + 1 >= watcher.next else { return }
         guard
             backlog == 0
                 || backlog < Self.backlogLimit && downstream.connection.reserve(bytes.count, for: downstream.stream)
         else {
-            // Older revisions, in which it had no event, may be compacted by the time that it goes on.
+            // Skip the revisions that had no events for this watcher: they may be compacted by the time it resumes.
             watcher.next = max(watcher.next, response.events.first?.kv.modRevision ?? last + 1)
             watcher.detach()
             return paused.append(watcher)
@@ -192,7 +197,7 @@ final class WatchStream: ProxiedCall {
         let first: Int64 = exchange(&watcher.next, with: last + 1)
         func address(_ bytes: [UInt8]) {
             var message: [UInt8] = bytes
-            // Fields may come in any order.
+            // Protobuf fields may come in any order, so the watch ID can be appended to the encoded response.
             if watcher.id != 0 { Wire.appendVarintField(2, UInt64(bitPattern: watcher.id), to: &message) }
             send(message)
         }
@@ -216,7 +221,8 @@ final class WatchStream: ProxiedCall {
         }
     }
 
-    /// The answer is a revision that all its watchers have reached. There is none while one of them is behind.
+    /// Answers a progress request with a revision that all watchers of this stream have reached. No answer is sent
+    /// while one of the watchers lags.
     private func requestProgress() {
         let asked: [Watcher] = Array(watchers.values)
         var sources: [ObjectIdentifier: WatchFeed] = [:]

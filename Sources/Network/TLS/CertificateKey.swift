@@ -1,10 +1,10 @@
 internal import NIOSSL
 internal import SwiftASN1
 
-/// The key in a certificate.
+/// Extracts the public key from a certificate.
 package enum CertificateKey {
-    /// - Parameter certificate: PEM.
-    /// - Returns: the public key as a PEM document of its own.
+    /// Returns the public key of a certificate as a PEM document of its own.
+    /// - Parameter certificate: the certificate in PEM.
     /// - Throws: when the text holds no certificate.
     package static func pem(of certificate: String) throws -> String {
         let key = try NIOSSLCertificate(bytes: Array(certificate.utf8), format: .pem).extractPublicKey().toSPKIBytes()

@@ -1,8 +1,9 @@
 package import NIOCore
 
-/// What the first message of a TLS client says about sessions: RFC 8446 sections 4.1.2, 4.2.11 and 5.1, RFC 5077.
+/// Classifies the first message of a TLS client by whether it offers to resume a session. The format is in RFC 8446
+/// sections 4.1.2, 4.2.11 and 5.1, and in RFC 5077.
 package enum ClientHello: Equatable {
-    /// More bytes are needed.
+    /// The message has not arrived completely yet.
     case incomplete
     /// The client requests a new session.
     case new
@@ -11,7 +12,8 @@ package enum ClientHello: Equatable {
 
     /// - Parameters:
     ///   - bytes: all bytes received from the client so far.
-    ///   - allowsTLS13: whether the server supports TLS 1.3. Clients that do, too, send a session ID without meaning.
+    ///   - allowsTLS13: whether the server supports TLS 1.3. If the client does too, its session ID is a dummy value
+    ///     and does not ask for resumption.
     package init(_ bytes: ByteBuffer, allowsTLS13: Bool) {
         var records = bytes
         var message = ByteBuffer()
@@ -33,7 +35,7 @@ package enum ClientHello: Equatable {
                 self = .mayResume
                 return
             }
-            // The version has no meaning.
+            // The record's version field is read and ignored.
             guard records.readInteger(as: UInt16.self) != nil, let size = records.readInteger(as: UInt16.self),
                 var fragment = records.readSlice(length: Int(size))
             else { break }
@@ -51,9 +53,10 @@ package enum ClientHello: Equatable {
     private static let supportedVersions: UInt16 = 43
     private static let tls13: UInt16 = 0x0304
 
-    /// - Returns: nil for what does not follow the format.
+    /// Returns whether the body of a ClientHello asks for a new session, or nil if the body is malformed.
     private static func requestsNewSession(_ body: inout ByteBuffer, allowsTLS13: Bool) -> Bool? {
-        // Version and random; session ID; cipher suites; compression methods.
+        // The body starts with the version and the random bytes, the session ID, the cipher suites and the compression
+        // methods.
         guard body.readSlice(length: 2 + 32) != nil, let session = body.readLengthPrefixedSlice(as: UInt8.self),
             body.readLengthPrefixedSlice(as: UInt16.self) != nil, body.readLengthPrefixedSlice(as: UInt8.self) != nil
         else { return nil }
@@ -68,7 +71,7 @@ package enum ClientHello: Equatable {
                 else { return nil }
                 switch type {
                 case preSharedKey: return false
-                // An empty one only means that the client supports tickets.
+                // An empty session ticket only means that the client supports tickets.
                 case sessionTicket where value.readableBytes > 0: return false
                 case supportedVersions:
                     guard var versions = value.readLengthPrefixedSlice(as: UInt8.self) else { return nil }

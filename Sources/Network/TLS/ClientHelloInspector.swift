@@ -1,8 +1,9 @@
 internal import NIOCore
 internal import NIOSSL
 
-/// Reads the start of a connection before TLS is set up, to find out whether the client offers a session. Then installs
-/// the TLS handler behind itself and removes itself. Used on its event loop only.
+/// A channel handler that reads the start of a connection before TLS is set up, to find out whether the client offers
+/// to resume a session. It then installs the TLS handler after itself, and removes itself. It is used only on its event
+/// loop.
 final class ClientHelloInspector: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -12,13 +13,14 @@ final class ClientHelloInspector: ChannelDuplexHandler, RemovableChannelHandler 
     private let allowsTLS13: Bool
     private let makeHandler: (ClientHello) throws -> NIOSSLServerHandler
     private var bytes = ByteBuffer()
-    /// Writes that wait for TLS: only the opening frames of the protocol above.
+    /// The writes that are buffered until the TLS handler is installed. They are only the opening frames of the
+    /// application protocol.
     private var written: [(data: NIOAny, promise: EventLoopPromise<Void>?)] = []
     private var writtenBytes = 0
     private var wantsFlush = false
     private var hasEnded = false
 
-    /// - Parameter makeHandler: called once, with a message that is not `.incomplete`.
+    /// - Parameter makeHandler: creates the TLS handler. It is called once, and never with `.incomplete`.
     init(allowsTLS13: Bool, makeHandler: @escaping (ClientHello) throws -> NIOSSLServerHandler) {
         self.allowsTLS13 = allowsTLS13
         self.makeHandler = makeHandler
@@ -43,7 +45,7 @@ final class ClientHelloInspector: ChannelDuplexHandler, RemovableChannelHandler 
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
-        // The handlers behind have received nothing yet, so they do not request reads.
+        // The later handlers have received nothing yet and request no reads, so this handler requests the next one.
         if !hasEnded { context.read() }
     }
 
@@ -60,7 +62,8 @@ final class ClientHelloInspector: ChannelDuplexHandler, RemovableChannelHandler 
         if hasEnded { context.flush() } else { wantsFlush = true }
     }
 
-    /// - Parameter handshake: the context of the handler behind TLS.
+    /// Sends the buffered writes through the newly installed TLS handler.
+    /// - Parameter handshake: the context of the handler that follows the TLS handler.
     private func passWritten(through handshake: ChannelHandlerContext) {
         for (data, promise) in written { handshake.write(data, promise: promise) }
         written = []

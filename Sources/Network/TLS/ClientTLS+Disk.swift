@@ -3,8 +3,8 @@ package import Logging
 package import Platform
 
 extension ClientTLS {
-    /// - Parameter listener: whose revocation list holds for the servers, too. A member that is dialled takes part in
-    ///   the cluster like one that dials.
+    /// - Parameter listener: the listener whose revocation list also applies to the servers that this client dials. A
+    ///   dialled member takes part in the cluster just like a member that connects to us.
     package convenience init(
         _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
         system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,

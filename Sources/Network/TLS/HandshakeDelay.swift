@@ -1,11 +1,12 @@
 package import NIOCore
 
-/// Holds back the handshake of a client that offers HTTP/2 alone, until the server is ready for gRPC. Proxies and
-/// libraries that do not wait for SETTINGS then use another member, as they do with etcd. Probes also offer HTTP/1.1.
+/// A channel handler that delays the TLS handshake of a client that offers only HTTP/2, until the server is ready for
+/// gRPC. Proxies and libraries that do not wait for the SETTINGS frame then use another member, as they do with etcd.
+/// Health probes are not delayed, because they also offer HTTP/1.1.
 package final class HandshakeDelay: ChannelInboundHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
 
-    /// The extension for ALPN with the list `h2`: RFC 7301 section 3.1.
+    /// The encoded ALPN extension that lists only `h2` (RFC 7301 section 3.1).
     private static let onlyHTTP2: [UInt8] = [0, 16, 0, 5, 0, 3, 2] + Array("h2".utf8)
 
     private let isReady: () -> Bool
@@ -14,7 +15,7 @@ package final class HandshakeDelay: ChannelInboundHandler, RemovableChannelHandl
     private var isHeld: Bool = false
     private var isLeaving: Bool = false
 
-    /// It has to stand before the handlers of TLS.
+    /// Creates the handler, which must be added to the pipeline before the TLS handlers.
     package init(until isReady: @escaping () -> Bool) { self.isReady = isReady }
 
     package func channelRead(context: ChannelHandlerContext, data: NIOAny) {

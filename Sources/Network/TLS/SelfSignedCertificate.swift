@@ -7,19 +7,19 @@ internal import SwiftASN1
 /// A certificate that a member creates for itself, to encrypt its traffic without a certificate authority:
 /// `--auto-tls`, `--peer-auto-tls`.
 package enum SelfSignedCertificate {
-    /// Makes `cert.pem` and `key.pem` in a directory unless both are there already.
+    /// Creates `cert.pem` and `key.pem` in a directory, unless both are there already.
     /// - Parameters:
-    ///   - hosts: names and addresses for which it is to be valid.
-    ///   - years: of 365 days, from now.
-    /// - Returns: the paths of certificate and key.
-    /// - Throws: `DiskError` when they cannot be written.
+    ///   - hosts: the names and addresses for which the certificate is valid.
+    ///   - years: how long the certificate is valid from now, in years of 365 days.
+    /// - Returns: the paths of the certificate and the key.
+    /// - Throws: `DiskError` when the files cannot be written.
     package static func files(
         in directory: String, hosts: [String], years: Int, disk: any Disk, clock: any Clock, entropy: any Entropy
     ) throws -> (certificate: String, key: String) {
         let paths = (certificate: directory + "/cert.pem", key: directory + "/key.pem")
         if try disk.exists(paths.certificate), try disk.exists(paths.key) { return paths }
         try createDirectories(directory, disk)
-        // The year of the expiry must have four digits.
+        // Limit the validity, because the year of the expiry date must have four digits.
         let made = try make(
             hosts: hosts, years: min(years, 7_000), now: clock.unixMilliseconds() / 1000, entropy: entropy)
         try write(made.key, to: paths.key, disk)
@@ -42,8 +42,8 @@ package enum SelfSignedCertificate {
         try file.close()
     }
 
-    /// A certificate for servers with a new key on P-256, both in PEM. Format: RFC 5280 section 4.1.
-    /// - Parameter now: seconds since 1970.
+    /// Creates a new P-256 key and a self-signed certificate for it (RFC 5280 section 4.1), and returns both in PEM.
+    /// - Parameter now: the start of the validity, in seconds since 1970.
     package static func make(
         hosts: [String], years: Int, now: Int64, entropy: any Entropy
     ) throws -> (certificate: String, key: String) {
@@ -80,14 +80,14 @@ package enum SelfSignedCertificate {
         return (document.pemString + "\n", key.pemRepresentation + "\n")
     }
 
-    /// ECDSA with SHA-256.
+    /// Appends the identifier of the signature algorithm, ECDSA with SHA-256.
     private static func appendAlgorithm(to output: inout DER.Serializer) throws {
         try output.appendConstructedNode(identifier: .sequence) {
             try $0.serialize("1.2.840.10045.4.3.2" as ASN1ObjectIdentifier)
         }
     }
 
-    /// O=martlet, as issuer and as subject.
+    /// Appends the name `O=martlet`, which is both the issuer and the subject.
     private static func appendName(to output: inout DER.Serializer) throws {
         try output.appendConstructedNode(identifier: .sequence) { name in
             try name.appendConstructedNode(identifier: .set) { part in
@@ -100,15 +100,16 @@ package enum SelfSignedCertificate {
     }
 
     private static func appendExtensions(_ hosts: [String], to output: inout DER.Serializer) throws {
-        // No key usage: one without the right to sign certificates would not be trusted to have signed this one.
-        // Extended key usage: servers, and clients, because members are clients of each other.
+        // There is no key usage extension: if it lacked the right to sign certificates, the certificate's own signature
+        // would not be trusted. The extended key usage allows servers and clients, because members are clients of each
+        // other.
         try append("2.5.29.37", to: &output) { value in
             try value.appendConstructedNode(identifier: .sequence) {
                 try $0.serialize("1.3.6.1.5.5.7.3.1" as ASN1ObjectIdentifier)
                 try $0.serialize("1.3.6.1.5.5.7.3.2" as ASN1ObjectIdentifier)
             }
         }
-        // Not an authority.
+        // Empty basic constraints say that the certificate is not a certificate authority.
         try append("2.5.29.19", isCritical: true, to: &output) { value in
             value.appendConstructedNode(identifier: .sequence) { _ in }
         }
@@ -153,7 +154,7 @@ package enum SelfSignedCertificate {
             minutes: time / 60 % 60, seconds: time % 60, fractionalSeconds: 0)
     }
 
-    /// The bytes of a numeric address; nil for a name.
+    /// Returns the bytes of an IP address, or nil if `host` is a name.
     private static func packed(_ host: String) -> [UInt8]? {
         guard let address = CertificateNames.address(host) else { return nil }
         let groups = address.split(separator: ".").compactMap { UInt8($0) }
@@ -162,9 +163,10 @@ package enum SelfSignedCertificate {
     }
 }
 
-/// The bytes of an IPv6 address.
+/// Converts the text of an IPv6 address to its 16 bytes.
 enum IPv6Bytes {
-    /// - Parameter text: as the system prints addresses: groups in hexadecimal, one run of zeros left out.
+    /// - Parameter text: an address as the system prints it: groups in hexadecimal, with at most one run of zeros left
+    ///   out.
     static func parse(_ text: String) -> [UInt8]? {
         let bare = text.prefix { $0 != "%" }
         var halves: [[UInt16]] = []

@@ -15,14 +15,16 @@ internal import Synchronization
 ///
 /// Usable from any thread.
 package final class ServerTLS: Sendable {
-    /// A context, and the authorities that it names to clients.
+    /// A cached TLS context that sends the names of `authorities` to clients, and the `base` context that it was made
+    /// from.
     private typealias Named = (base: PreparedContext, authorities: [NIOSSLCertificate], context: PreparedContext)
 
     private let prepared: Reloading<PreparedContext>
-    /// nil where clients are not verified.
+    /// The further checks of a client's certificate, or nil if clients are not verified.
     let check: CertificateCheck?
     private let verifier: Reloading<ChainVerifier>?
-    /// A client with several certificates chooses by their names. Go sends none for the system's.
+    /// Whether the handshake sends the names of the trusted authorities, by which a client with several certificates
+    /// chooses one. As in Go, the names of the system's authorities are not sent.
     private let namesAuthorities: Bool
     private let named: Mutex<Named?> = Mutex(nil)
     private let side: HandshakeGuard.Side
@@ -30,10 +32,11 @@ package final class ServerTLS: Sendable {
     private let ownContexts = Atomic(0)
 
     /// - Parameters:
-    ///   - protocols: the protocols for ALPN, the preferred first.
-    ///   - system: whose authorities verify clients where the settings name none; nil for those in the usual places.
-    ///   - names: DNS lookups for checking clients' certificates against their addresses.
-    /// - Throws: when settings or files cannot be used.
+    ///   - protocols: the protocols for ALPN, the preferred one first.
+    ///   - system: the authorities that verify clients if the settings name no CA file, or nil to read them from the
+    ///     usual places.
+    ///   - names: the DNS resolver for checking clients' certificates against their addresses.
+    /// - Throws: when the settings or the files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String], disk: any StampingDisk,
         system: SystemAuthorities? = nil, names: NameService = .system, logger: Logger,
@@ -85,8 +88,8 @@ package final class ServerTLS: Sendable {
         }
     }
 
-    /// Adds the handlers to a channel that has just been accepted. Handlers behind them get plain bytes, and none
-    /// before the peer has passed the checks.
+    /// Adds the TLS handlers to a channel that has just been accepted. Later handlers receive decrypted bytes, and only
+    /// after the peer has passed the checks.
     package func install(on channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
         guard var check, let verifier = verifier?.latest() else {
@@ -110,7 +113,8 @@ package final class ServerTLS: Sendable {
         try pipeline.addHandler(HandshakeGuard(side: side, check: check, chain: chain, logger: logger))
     }
 
-    /// The newest certificate with the names of the newest authorities. Either can be reloaded while the other cannot.
+    /// Returns a context that has the newest certificate and sends the names of the newest authorities. The two are
+    /// combined here because the reload of one can succeed while that of the other fails.
     private func context(naming authorities: [NIOSSLCertificate]) throws(TLSSetupError) -> PreparedContext {
         let base: PreparedContext = prepared.latest()
         guard namesAuthorities else { return base }
@@ -127,7 +131,7 @@ package final class ServerTLS: Sendable {
         }
     }
 
-    /// Reports on the files, and begins to reload those that have changed.
+    /// Returns the reload status of the TLS files, and begins to reload the files that have changed.
     package func reload() -> [ReloadStatus] {
         [prepared.status(), verifier?.status(), check?.revoked?.status()].compactMap { $0 }
     }
@@ -135,21 +139,21 @@ package final class ServerTLS: Sendable {
     /// Whether clients need a certificate issued by a trusted authority.
     package var verifiesClients: Bool { check != nil }
 
-    /// How many connections have got a context of their own so far.
+    /// The number of connections so far that got a TLS context of their own because they offered to resume a session.
     package var connectionsWithOwnContext: Int { ownContexts.load(ordering: .relaxed) }
 }
 
-/// Properties of the peer of a TLS connection. To be called on the channel's event loop.
+/// Looks up properties of the peer of a TLS connection. The functions must be called on the channel's event loop.
 package enum TLSPeer {
-    /// Whether the channel speaks TLS, or will.
+    /// Returns whether the channel uses TLS, even if its handshake has not started yet.
     package static func isSecure(_ channel: any Channel) -> Bool {
         let pipeline = channel.pipeline.syncOperations
         return (try? pipeline.handler(type: NIOSSLServerHandler.self)) != nil
             || (try? pipeline.handler(type: ClientHelloInspector.self)) != nil
     }
 
-    /// The common name in the client's certificate, which has been verified. Empty if it has none; nil without a
-    /// certificate, or without TLS.
+    /// Returns the common name in the client's verified certificate, which is empty if the certificate has none.
+    /// Returns nil if there is no certificate or no TLS.
     package static func commonName(of channel: any Channel) -> String? {
         let handler = try? channel.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)
         guard let certificate = handler?.peerCertificate, let names = try? CertificateNames(certificate) else {

@@ -3,17 +3,19 @@ package import MartletPOSIX
 package import NIOCore
 package import NIOSSL
 
-/// Further checks of the peer's certificate after it has been verified. The rules are etcd's.
+/// Applies etcd's further rules to a peer's certificate after its chain has been verified: allowed names, revocation,
+/// and whether the certificate matches the peer's host.
 package struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
     package let revoked: Reloading<RevocationList>?
-    /// Never treated as revoked: serial numbers are only compared for certificates that these have issued.
+    /// The trusted authorities. They are never treated as revoked, because the listed serial numbers apply only to
+    /// certificates that they have issued.
     package var authorities: [NIOSSLCertificate] = []
-    /// nil when certificates need not match the address of the connection.
+    /// The DNS resolver for matching a certificate to the peer's address, or nil if the two need not match.
     private let names: NameService?
-    /// Name or address for which the certificate must be valid; nil for any. NIOSSL's own comparison is laxer than
-    /// Go's: a certificate for the address that was connected to passes for every name.
+    /// The name or address for which the certificate must be valid, or nil to accept any. NIOSSL's own comparison is
+    /// laxer than Go's: it accepts a certificate for the connected IP address under every name.
     var host: String?
 
     package init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
@@ -23,8 +25,9 @@ package struct CertificateCheck: Sendable {
         self.names = names
     }
 
+    /// Runs all checks on the peer's certificate.
     /// - Parameter chain: the certificates that the peer has sent.
-    /// - Returns: fails with the reason when the certificate is refused.
+    /// - Returns: a future that fails with the reason if the certificate is refused.
     func run(
         _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], from address: SocketAddress?,
         on eventLoop: any EventLoop
@@ -71,7 +74,8 @@ package struct CertificateCheck: Sendable {
         }
     }
 
-    /// By bytes: strings that are equal as Unicode may name different holders.
+    /// Returns whether the certificate has an allowed common name or host name. Common names are compared by bytes,
+    /// because strings that are equal in Unicode may name different holders.
     private func allows(_ found: CertificateNames) -> Bool {
         if !commonNames.isEmpty { return commonNames.contains { $0.utf8.elementsEqual(found.commonName.utf8) } }
         return hostNames.isEmpty || hostNames.contains { found.match($0) }
@@ -81,14 +85,15 @@ package struct CertificateCheck: Sendable {
 extension CertificateNames {
     var hosts: [String] { dnsNames + addresses }
 
-    /// It names neither hosts nor addresses.
+    /// Whether the certificate names neither hosts nor addresses, so that the peer's address is not checked.
     var isValidEverywhere: Bool { dnsNames.isEmpty && addresses.isEmpty }
 
-    /// Of one certificate at a time, since each takes a thread.
+    /// The maximum number of concurrent DNS lookups of one certificate's names. Each lookup takes a thread.
     private static let mostLookups: Int = 16
 
-    /// Whether one of the names belongs to the host, by the host's own names or by the addresses of the name. Names
-    /// with `*` are only compared with the host's own. The first answer that fits decides.
+    /// Returns whether one of the certificate's DNS names belongs to the address `host`, either by a reverse lookup of
+    /// the address or by a forward lookup of the name. Wildcard names are compared only with the reverse lookup. The
+    /// first matching answer decides.
     package func belongs(to host: String, by service: NameService, on loop: any EventLoop) -> EventLoopFuture<Bool> {
         let verdict: EventLoopPromise<Bool> = loop.makePromise()
         @Sendable func ask(_ lookups: SharedLookups<[String]>, _ name: String) -> EventLoopFuture<[String]> {

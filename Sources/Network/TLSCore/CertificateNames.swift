@@ -2,12 +2,13 @@ internal import NIOCore
 package import NIOSSL
 internal import SwiftASN1
 
-/// The names in a certificate: RFC 5280 sections 4.1.2.6 and 4.2.1.6.
+/// The common name and the alternative names of a certificate (RFC 5280 sections 4.1.2.6 and 4.2.1.6), for matching it
+/// against hosts and users.
 package struct CertificateNames: Equatable {
-    /// Empty when there is none; the last when there are several, as in Go.
+    /// The subject's common name, or empty if it has none. If there are several, this is the last one, as in Go.
     package var commonName = ""
     package var dnsNames: [String] = []
-    /// In the form that `address` gives.
+    /// The IP addresses in the certificate, in the canonical form that ``address(_:)`` returns.
     package var addresses: [String] = []
 
     private static let alternativeName: ASN1ObjectIdentifier = "2.5.29.17"
@@ -20,7 +21,7 @@ package struct CertificateNames: Equatable {
         self.addresses = addresses
     }
 
-    /// Of the first certificate in a PEM file; nil for an empty path.
+    /// Reads the names of the first certificate in a PEM file. Returns nil if the path is empty.
     package init?(file: String) throws {
         guard !file.isEmpty, let first = try NIOSSLCertificate.all(inFile: file).first else { return nil }
         try self.init(first)
@@ -45,8 +46,8 @@ package struct CertificateNames: Equatable {
         }
     }
 
-    /// Whether the certificate is valid for a host, given by name or by address: an address must be among the
-    /// addresses, a name must be a DNS name or fit one whose first label is `*`.
+    /// Returns whether the certificate is valid for a host, given by name or by address. An address must be among
+    /// `addresses`. A name must equal one of `dnsNames`, or match one whose first label is `*`.
     package func match(_ host: String) -> Bool {
         if let address = Self.address(host) { return addresses.contains(address) }
         let name = Self.labels(host)
@@ -58,7 +59,8 @@ package struct CertificateNames: Equatable {
         }
     }
 
-    /// In lower case, without a final dot. None for a name that is not ASCII, whose letters could fold to ASCII's.
+    /// Splits a DNS name into lowercase labels, ignoring a final dot. Returns no labels for a name that is not ASCII,
+    /// because case folding could turn its letters into ASCII ones.
     private static func labels(_ name: String) -> [Substring] {
         guard name.utf8.allSatisfy({ $0 < 0x80 }) else { return [] }
         let name = name.lowercased()
@@ -67,7 +69,8 @@ package struct CertificateNames: Equatable {
         return labels.contains { $0.isEmpty } ? [] : labels
     }
 
-    /// A numeric address in its canonical form; nil for a name. An IPv4 address mapped to IPv6 becomes IPv4.
+    /// Returns an IP address in its canonical form, or nil if `text` is a name. An IPv4 address mapped to IPv6 becomes
+    /// IPv4.
     package static func address(_ text: String) -> String? {
         let bare = text.hasPrefix("[") && text.hasSuffix("]") ? String(text.dropFirst().dropLast()) : text
         return canonical(try? SocketAddress(ipAddress: bare, port: 0))

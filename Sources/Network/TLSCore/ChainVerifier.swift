@@ -7,31 +7,32 @@ internal import SwiftASN1
     internal import Musl
 #endif
 
-/// The time by which certificates are judged, in seconds since 1970.
+/// Returns the current time for checking the validity of certificates, in seconds since 1970.
 @Sendable package func certificateTime() -> Int { time(nil) }
 
-/// Finds a chain from a certificate to a trusted one, by the rules of Go's `crypto/x509`.
+/// Verifies a peer's certificate by finding a chain from it to a trusted authority, by the rules of Go's `crypto/x509`.
 ///
-/// BoringSSL's verifier refuses chains that etcd accepts, and swift-certificates cannot read those with RSA-PSS.
+/// Neither library can do this job: BoringSSL's verifier refuses chains that etcd accepts, and swift-certificates
+/// cannot read certificates that are signed with RSA-PSS.
 package struct ChainVerifier: Sendable {
-    /// What the peer's certificate has to be good for.
+    /// The extended key usage that the peer's certificate must allow.
     package enum Purpose: Sendable {
         case server, client
 
         fileprivate var identifier: ASN1ObjectIdentifier { [1, 3, 6, 1, 5, 5, 7, 3, self == .server ? 1 : 2] }
     }
 
-    /// Limits of the work for one peer, which may send many certificates that sign each other.
+    /// These limits bound the work for one peer, which may send many certificates that sign each other.
     private static let signatureLimit: Int = 100
     private static let nameComparisonLimit: Int = 10_000
 
     package let authorities: [NIOSSLCertificate]
-    /// By subject.
+    /// The trusted authorities, keyed by their encoded subject.
     private let trusted: [ArraySlice<UInt8>: [X509Certificate]]
     private let purpose: Purpose
     private let now: @Sendable () -> Int
 
-    /// - Parameter authorities: those that cannot be read are left out.
+    /// - Parameter authorities: the certificates to trust. Any that cannot be parsed are left out.
     init(_ authorities: [NIOSSLCertificate], for purpose: Purpose, now: @escaping @Sendable () -> Int) {
         self.authorities = authorities
         trusted = Dictionary(grouping: authorities.compactMap { try? X509Certificate($0.toDERBytes()) }, by: \.subject)
@@ -43,11 +44,12 @@ package struct ChainVerifier: Sendable {
         let shown: [X509Certificate]
         let time: Int
         var signatures: Int = 0
-        /// Why the last chain that had the right signatures was given up.
+        /// The reason why the last correctly signed chain was rejected, which becomes the error if no chain is found.
         var obstacle: String = "certificate signed by unknown authority"
     }
 
-    /// - Parameter shown: the peer's certificate, and those that it has sent along.
+    /// Throws unless the peer's certificate has a valid chain to a trusted authority.
+    /// - Parameter shown: the peer's own certificate, followed by the intermediates that it has sent.
     func verify(_ shown: [NIOSSLCertificate]) throws(TLSHandshakeError) {
         guard let certificates = try? shown.map({ try X509Certificate($0.toDERBytes()) }), let leaf = certificates.first
         else { throw TLSHandshakeError("tls: failed to parse certificate") }
@@ -65,7 +67,7 @@ package struct ChainVerifier: Sendable {
         throw TLSHandshakeError("tls: failed to verify certificate: x509: \(search.obstacle)")
     }
 
-    /// Whether a chain that is sound so far, the leaf first, leads to a trusted authority.
+    /// Returns whether `chain`, which starts with the leaf and is valid so far, can be extended to a trusted authority.
     private func complete(_ chain: [X509Certificate], _ search: inout Search) -> Bool {
         let child: X509Certificate = chain[chain.count - 1]
         guard child.hasAcceptedAlgorithm else {

@@ -3,14 +3,15 @@
 /// etcd accepts the names of all suites that Go knows. BoringSSL lacks some of these, all of them broken or weak: a
 /// list that contains them still works, and ``missing`` names them.
 package struct CipherSuites: Equatable {
-    /// In BoringSSL's notation, for TLS 1.2; nil for the library's choice.
+    /// The TLS 1.2 suites in BoringSSL's notation, or nil to use the default suites.
     package private(set) var tls12: String?
-    /// Only suites of TLS 1.3 are configured: they cannot be selected individually, but exclude TLS 1.2.
+    /// Whether only TLS 1.3 suites are configured. Such suites cannot be selected individually, but listing no others
+    /// excludes TLS 1.2.
     package private(set) var needsTLS13 = false
-    /// Suites that Go knows and BoringSSL lacks.
+    /// The configured suites that Go knows and BoringSSL lacks.
     package private(set) var missing: [String] = []
 
-    /// - Throws: etcd's text for an unknown name; an error when no supported suite is left.
+    /// - Throws: an error with etcd's text for an unknown name, or an error if none of the suites is supported.
     package init(_ names: [String]) throws(TLSSetupError) {
         guard !names.isEmpty else { return }
         var chosen: [String] = []
@@ -41,7 +42,8 @@ package struct CipherSuites: Equatable {
         "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256",
     ]
 
-    /// Name in RFCs and in BoringSSL's lists; Go also takes the ChaCha20 suites without their hash.
+    /// Maps the RFC name of each supported TLS 1.2 suite to BoringSSL's name. Go also accepts the names of the ChaCha20
+    /// suites without their hash.
     private static let available: [String: String] = [
         "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
         "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",
@@ -67,6 +69,6 @@ package struct CipherSuites: Equatable {
         "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
     ]
 
-    /// All names that have an effect, for tests and documentation.
+    /// The names of all supported cipher suites, for tests and documentation.
     package static let names = available.keys.sorted() + tls13.sorted()
 }

@@ -11,7 +11,7 @@ package final class ClientTLS: Sendable {
     private typealias Loaded = (context: Reloading<PreparedContext>, verifier: Reloading<ChainVerifier>?)
 
     private let load: @Sendable () throws(TLSSetupError) -> Loaded
-    /// nil until first use.
+    /// The TLS context and the verifier, or nil until the files are first needed.
     private let loaded = Mutex<Loaded?>(nil)
     private let check: CertificateCheck
     private let verifiesServers: Bool
@@ -19,11 +19,12 @@ package final class ClientTLS: Sendable {
     private let logger: Logger
 
     /// - Parameters:
-    ///   - settings: without a certificate none is presented; without authorities the system's are trusted. If they
-    ///     name no file at all, nothing is read before the first connection.
+    ///   - settings: the TLS settings. If they name no certificate, the client presents none. If they name no CA file,
+    ///     the system's authorities are trusted. If they name no file at all, nothing is read before the first
+    ///     connection.
     ///   - protocols: the protocols offered by ALPN.
-    ///   - system: nil for the authorities in the usual places.
-    /// - Throws: when settings or files cannot be used.
+    ///   - system: the system's authorities, or nil to read them from the usual places.
+    /// - Throws: when the settings or the files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String] = [], files disk: TLSFileSource,
         system: SystemAuthorities? = nil, revoked: Reloading<RevocationList>? = nil, logger: Logger,
@@ -76,21 +77,21 @@ package final class ClientTLS: Sendable {
         }
     }
 
-    /// Reads files that have not been read yet on another thread, so that `install` does not block. Fails with a
-    /// `TLSSetupError`.
+    /// Loads the files on another thread if they are not loaded yet, so that `install` does not block. The future fails
+    /// with a `TLSSetupError` if they cannot be used.
     package func ready(on eventLoop: any EventLoop) -> EventLoopFuture<Void> {
         if loaded.withLock({ $0 != nil }) { return eventLoop.makeSucceededVoidFuture() }
         return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }
     }
 
-    /// Reports on the files, and begins to reload those that have changed.
+    /// Returns the reload status of the TLS files, and begins to reload the files that have changed.
     package func reload() -> [ReloadStatus] {
         let files: Loaded? = loaded.withLock { $0 }
         return [files?.context.status(), files?.verifier?.status()].compactMap { $0 }
     }
 
-    /// The name that a handshake announces: no address and no final dot (RFC 6066 section 3). Go's servers end a
-    /// handshake that has the dot.
+    /// Returns the server name (SNI) to send for `host`, without a final dot, or nil for an IP address (RFC 6066
+    /// section 3). Go's servers abort a handshake whose name ends with a dot.
     package static func serverNameIndication(for host: String) -> String? {
         var name: Substring = host[...]
         while name.hasSuffix(".") { name.removeLast() }
@@ -98,10 +99,11 @@ package final class ClientTLS: Sendable {
         return name.isEmpty || CertificateNames.address(withoutZone) != nil ? nil : String(name)
     }
 
-    /// Puts the handlers first in a channel that has sent nothing yet. Blocks on the disk the first time, unless it is
-    /// `ready`.
+    /// Adds the TLS handlers at the front of a channel that has sent nothing yet. The first call blocks on the disk,
+    /// unless ``ready(on:)`` has completed.
     /// - Parameters:
-    ///   - host: name or address for which the server's certificate must be valid, unless the settings say another one.
+    ///   - host: the name or address for which the server's certificate must be valid, unless the settings give a
+    ///     `serverName`.
     ///   - verified: succeeds when the handshake has ended and the server has passed the checks.
     package func install(on channel: any Channel, host: String, verified: EventLoopPromise<Void>? = nil) throws {
         let pipeline = channel.pipeline.syncOperations

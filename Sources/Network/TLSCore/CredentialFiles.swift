@@ -2,7 +2,8 @@ package import Logging
 package import NIOSSL
 internal import Platform
 
-/// Reads the files that the settings name. Errors give the file, its flag and the reason.
+/// Reads the certificates, keys and revocation lists that `TLSSettings` name. Its errors give the file, its flag and
+/// the reason.
 package struct CredentialFiles: Sendable {
     let settings: TLSSettings
     let disk: TLSFileSource
@@ -20,12 +21,13 @@ package struct CredentialFiles: Sendable {
         package var key: NIOSSLPrivateKey
     }
 
-    /// The member's certificate as a server.
+    /// Reads the certificate and key that the member presents as a server.
     package func serverKeyPair() throws(TLSSetupError) -> KeyPair {
         try keyPair(settings.certificateFile, settings.keyFile, flags: (flags.certificate, flags.key))
     }
 
-    /// The member's certificate as a client: the same as for a server, unless other files are configured.
+    /// Reads the certificate and key that the member presents as a client. They are the server's, unless separate
+    /// client files are configured.
     func clientKeyPair() throws(TLSSetupError) -> KeyPair {
         if settings.clientCertificateFile.isEmpty { return try serverKeyPair() }
         return try keyPair(
@@ -33,14 +35,16 @@ package struct CredentialFiles: Sendable {
             flags: (flags.clientCertificate, flags.clientKey))
     }
 
-    /// The files of that certificate; empty if there are none.
+    /// The paths of the certificate and key that the member presents as a client. They are empty if none are
+    /// configured.
     var clientPaths: (certificate: String, key: String) {
         settings.clientCertificateFile.isEmpty
             ? (settings.certificateFile, settings.keyFile)
             : (settings.clientCertificateFile, settings.clientKeyFile)
     }
 
-    /// Trusts the authorities in the configured file, which is reloaded, or else the system's.
+    /// Returns a verifier that trusts the authorities in the configured CA file, and reloads that file when it changes.
+    /// Without a CA file, the verifier trusts the system's authorities.
     package func verifier(
         for purpose: ChainVerifier.Purpose, or system: SystemAuthorities?, logger: Logger,
         now: @escaping @Sendable () -> Int
@@ -57,7 +61,8 @@ package struct CredentialFiles: Sendable {
         }
     }
 
-    /// Go passes over a block that is indented or has another label, so trusting it would be more than etcd does.
+    /// Logs how many certificates a CA file has, and warns if parts of the file were skipped. Go skips a PEM block that
+    /// is indented or has another label, so trusting such a block would trust more than etcd does.
     private func report(_ count: Int, in path: String, to logger: Logger) throws(TLSSetupError) {
         let bytes: [UInt8] = try read(path, flag: flags.authorities, limit: TLSLimits.fileBytes)
         let fields: Logger.Metadata = ["file": "\(path)", "certificates": "\(count)"]
@@ -110,7 +115,7 @@ package struct CredentialFiles: Sendable {
             let all = try NIOSSLCertificate.fromPEMBytes(Array(PEMBlocks.all(in: bytes).joined().utf8))
             if !all.isEmpty { return all }
         } catch {
-            // The library's error says no more than that.
+            // The library's error has no more detail than the one thrown below.
         }
         throw unusable(path, flag, "tls: failed to find any PEM data in certificate input")
     }

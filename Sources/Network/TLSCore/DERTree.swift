@@ -1,10 +1,11 @@
 internal import SwiftASN1
 
-/// Walks through DER by position, for the few fields of certificates and revocation lists that are needed here.
+/// A node of parsed DER whose children are accessed by position. It is used to read the few fields of certificates and
+/// revocation lists that this module needs.
 struct DERTree: Sendable {
     private let node: ASN1Node
 
-    /// - Throws: `ASN1Error` when the bytes are no DER.
+    /// - Throws: `ASN1Error` when the bytes are not valid DER.
     init(_ bytes: some Sequence<UInt8>) throws { node = try DER.parse(Array(bytes)) }
 
     private init(_ node: ASN1Node) { self.node = node }
@@ -16,7 +17,7 @@ struct DERTree: Sendable {
         return nodes.map { DERTree($0) }
     }
 
-    /// The content of a primitive value; empty for others.
+    /// The content of a primitive node. It is empty for a constructed node.
     var bytes: ArraySlice<UInt8> {
         guard case .primitive(let bytes) = node.content else { return [] }
         return bytes
@@ -30,15 +31,15 @@ struct DERTree: Sendable {
         (try? ASN1ObjectIdentifier(derEncoded: node)) == identifier
     }
 
-    /// The value of an extension in the signed part of a certificate.
+    /// Returns the value of the extension with this identifier. The receiver must be the signed part of a certificate.
     func extensionValue(_ identifier: ASN1ObjectIdentifier) throws -> DERTree? {
-        // Each has an identifier, an optional critical flag, and the value.
+        // Each extension has an identifier, an optional critical flag, and the value.
         let extensions: [DERTree] = tagged(3)?.children.first?.children ?? []
         let found: DERTree? = extensions.first { $0.children.first?.is(identifier) == true }
         return try found?.children.last.map { try DERTree($0.bytes) }
     }
 
-    /// The child with a context tag.
+    /// Returns the first child that has the context-specific tag `number`.
     func tagged(_ number: UInt) -> DERTree? {
         let identifier = ASN1Identifier(tagWithNumber: number, tagClass: .contextSpecific)
         return children.first { $0.identifier == identifier }

@@ -1,13 +1,13 @@
 internal import NIOSSL
 
-/// Certificates that have been loaded from one file.
+/// A value that holds the certificates of one file, and reports their expiry for `ReloadStatus`.
 protocol Expiring {
-    /// When they need to be replaced, in seconds since 1970; nil if there are none.
+    /// The time at which the certificates need to be replaced, in seconds since 1970, or nil if there are none.
     var expiry: Int? { get }
 }
 
 extension PreparedContext: Expiring {
-    /// A chain ends with the first of its certificates.
+    /// The earliest expiry in the certificate chain, because a chain is invalid as soon as one of its certificates is.
     var expiry: Int? {
         configuration.certificateChain.compactMap { source in
             if case .certificate(let certificate) = source { certificate.notValidAfter } else { nil }
@@ -16,7 +16,8 @@ extension PreparedContext: Expiring {
 }
 
 extension ChainVerifier: Expiring {
-    /// The next authority to expire. One that has expired counts only if all have: bundles keep former ones.
+    /// The expiry of the next authority to expire. An expired authority counts only if all have expired, because CA
+    /// bundles keep old certificates.
     var expiry: Int? {
         let times = authorities.map(\.notValidAfter)
         let present = certificateTime()

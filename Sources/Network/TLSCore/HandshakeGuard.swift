@@ -4,8 +4,8 @@ package import NIOCore
 internal import NIOSSL
 internal import NIOTLS
 
-/// Blocks all data behind NIOSSL's handler until the handshake is done and the peer's certificate has passed the
-/// checks. Then removes itself. Used on its event loop only.
+/// A channel handler that follows NIOSSL's handler, and holds back all received data until the handshake is done and
+/// the peer's certificate has passed the checks. It then removes itself. It is used only on its event loop.
 package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
     package typealias InboundOut = ByteBuffer
@@ -20,10 +20,11 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
 
     private enum State {
         case handshaking
-        /// Data received meanwhile, which is one read at most: no more is requested.
+        /// The certificate is being checked. The payload is the data received meanwhile, which is at most one read
+        /// because no more is requested.
         case checking([NIOAny])
         case open
-        /// All further data is dropped while the connection closes.
+        /// The peer was refused, and all further data is dropped while the connection closes.
         case refused
     }
 
@@ -74,7 +75,8 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
         let handler = try? context.pipeline.syncOperations.handler(type: NIOSSLHandler.self)
         guard let check else { return open(context, with: []) }
         guard let certificate = handler?.peerCertificate else { return fail("tls: no certificate to check", context) }
-        // The last safeguard: an unverified client is refused even if its first message was misread.
+        // As a last safeguard, refuse an unverified peer here, in case its ClientHello was misread and a session
+        // resumed.
         if let chain, (try? chain.verdict?.get()) == nil { return fail("tls: a session was resumed", context) }
         state = .checking([])
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
@@ -125,7 +127,7 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
         context.close(promise: nil)
     }
 
-    /// The parts of a name that tell certificates apart, such as `O=etcd,CN=member`.
+    /// Formats the parts of a distinguished name that tell certificates apart, such as `O=etcd,CN=member`.
     private static func text(_ name: [SSLCertificateName]) -> String {
         let labels: [(SSLCertificateNameType, String)] = [
             (.commonName, "CN"), (.organization, "O"), (.organizationalUnit, "OU"),
@@ -169,7 +171,8 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
             state = .refused
             timer?.cancel()
             verified?.fail(TLSHandshakeError("EOF"))
-            // Not logged: port scanners and health checks of load balancers connect and disconnect like this.
+            // A disconnect during the handshake is not logged: port scanners and load balancers' health checks cause
+            // it.
             context.fireErrorCaught(TLSHandshakeError("EOF"))
         case .open, .refused: break
         }
@@ -177,15 +180,15 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
     }
 }
 
-/// Why a connection was not established.
+/// The reason why a TLS handshake failed or the peer's certificate was refused.
 package struct TLSHandshakeError: Error, Equatable, CustomStringConvertible {
     package var description: String
     package init(_ description: String) { self.description = description }
 }
 
-/// Translates the library's errors into the texts of etcd's log, where there are such.
+/// Translates BoringSSL's errors into the texts of etcd's log, where etcd has an equivalent.
 package enum HandshakeFailure {
-    /// What BoringSSL's reason contains, and what it means.
+    /// Pairs of a substring of BoringSSL's error and the text to report for it.
     private static let reasons = [
         ("WRONG_VERSION_NUMBER", "tls: first record does not look like a TLS handshake"),
         ("HTTP_REQUEST", "tls: first record does not look like a TLS handshake"),
@@ -212,7 +215,8 @@ package enum HandshakeFailure {
         return reasons.first { text.contains($0.0) }?.1 ?? NetworkErrorText.text(error)
     }
 
-    /// The other side's alert; nil for other errors, whose types their handlers need.
+    /// Translates a TLS alert from the peer into a readable error. Returns nil for all other errors, because later
+    /// handlers need their original types.
     static func refusal(_ error: any Error) -> TLSHandshakeError? {
         guard error is BoringSSLError else { return nil }
         let reason = text(error)

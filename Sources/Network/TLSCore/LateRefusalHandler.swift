@@ -1,7 +1,8 @@
 internal import NIOCore
 
-/// Puts a server's refusal into words. In TLS 1.3 it arrives after the client's handshake, when the guard has gone.
-/// Removes itself with the first data, which shows that the server has accepted the client.
+/// A channel handler that turns a server's refusal of the client into a readable error. In TLS 1.3 the refusal arrives
+/// after the client has finished its handshake, when `HandshakeGuard` is already removed. This handler removes itself
+/// at the first data, which shows that the server has accepted the client.
 final class LateRefusalHandler: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
 

@@ -1,6 +1,7 @@
 internal import SwiftASN1
 
-/// A name of one of the kinds that Go constrains: RFC 5280 section 4.2.1.6.
+/// An alternative name of a certificate (RFC 5280 section 4.2.1.6), of one of the kinds to which Go applies name
+/// constraints.
 struct GeneralName: Sendable, Equatable {
     enum Kind: UInt, Sendable {
         case email = 1
@@ -10,7 +11,7 @@ struct GeneralName: Sendable, Equatable {
     }
 
     let kind: Kind
-    /// Text in lower case, or the bytes of an address; in a constraint its mask follows.
+    /// The name as lowercase text, or the bytes of an IP address. In a constraint, the address is followed by its mask.
     let bytes: [UInt8]
 
     init?(_ node: DERTree) {
@@ -22,7 +23,8 @@ struct GeneralName: Sendable, Equatable {
     }
 }
 
-/// The names that an authority may vouch for: RFC 5280 section 4.2.1.10.
+/// The name constraints of an authority (RFC 5280 section 4.2.1.10), which limit the names that it may sign
+/// certificates for.
 struct NameConstraints: Sendable {
     private static let dot: UInt8 = UInt8(ascii: ".")
     private static let at: UInt8 = UInt8(ascii: "@")
@@ -52,7 +54,7 @@ struct NameConstraints: Sendable {
             if name.kind == .email, constraint.bytes.contains(Self.at) { return name.bytes == constraint.bytes }
             return Self.isHost(host, in: constraint.bytes)
         }
-        // `*.example.org` also stands for an excluded `a.example.org`.
+        // A wildcard such as `*.example.org` is refused if it covers an excluded name such as `a.example.org`.
         let coversExcluded: Bool =
             name.kind == .dns && host.starts(with: "*.".utf8)
             && excluded.contains { $0.bytes.drop { $0 != Self.dot } == host.dropFirst() }
@@ -60,7 +62,7 @@ struct NameConstraints: Sendable {
             && (permitted.isEmpty || permitted.contains(where: matches))
     }
 
-    /// Nil for a name that constraints cannot be applied to.
+    /// Returns the host or address part of a name, or nil if constraints cannot be applied to the name.
     private static func host(of name: GeneralName) -> ArraySlice<UInt8>? {
         var host: ArraySlice<UInt8> = name.bytes[...]
         switch name.kind {
@@ -81,7 +83,8 @@ struct NameConstraints: Sendable {
         return host.split(separator: dot, omittingEmptySubsequences: false).contains(where: \.isEmpty) ? nil : host
     }
 
-    /// A domain holds itself and all below it; with a dot in front only those below.
+    /// Returns whether `host` is in `domain`. A domain contains itself and its subdomains; with a leading dot it
+    /// contains only the subdomains.
     private static func isHost(_ host: ArraySlice<UInt8>, in domain: [UInt8]) -> Bool {
         let suffix: [UInt8] = domain.first == dot ? domain : [dot] + domain
         return domain.isEmpty || host.elementsEqual(domain) || host.suffix(suffix.count).elementsEqual(suffix)

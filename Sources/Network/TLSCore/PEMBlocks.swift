@@ -1,9 +1,9 @@
-/// Finds the blocks of a PEM file as Go does: whatever stands between them is ignored, and so is white space in them.
+/// Finds the blocks of a PEM file as Go does, ignoring any text between the blocks and any white space inside them.
 package enum PEMBlocks {
     private static let lineLength: Int = 64
 
-    /// Each block in the strict form of RFC 7468. One without an end keeps its first line only, so that no reader takes
-    /// a file that is half written.
+    /// Returns each block in the strict form of RFC 7468. A block without an END line is reduced to its BEGIN line, so
+    /// that no parser accepts a half-written file.
     package static func all(in bytes: [UInt8]) -> [String] {
         var blocks: [String] = []
         var open: (begin: String, body: [UInt8])?
@@ -12,7 +12,7 @@ package enum PEMBlocks {
                 if let open { blocks.append(open.begin) }
                 open = (boundary(line), [])
             } else if line.starts(with: "-----END ".utf8), let (begin, body) = open.take() {
-                // One with headers is an encrypted key, which nothing here reads.
+                // A block with headers is an encrypted key, which is not supported.
                 if body.contains(UInt8(ascii: ":")) { continue }
                 let lines: [String] = stride(from: 0, to: body.count, by: lineLength).map {
                     String(decoding: body[$0...].prefix(lineLength), as: UTF8.self) + "\n"
@@ -25,12 +25,14 @@ package enum PEMBlocks {
         return blocks + (open.map { [$0.begin] } ?? [])
     }
 
-    /// The first block that holds a key or a certificate; `openssl ecparam` writes its parameters before the key.
+    /// Returns the first block that holds a key or a certificate. It skips the parameters that `openssl ecparam` writes
+    /// before the key.
     package static func first(in bytes: [UInt8]) -> String? {
         all(in: bytes).first { !$0.hasPrefix("-----BEGIN EC PARAMETERS-----") }
     }
 
-    /// A block as it is, and as each kind of key: Go tells the kind from the content, whatever the label says.
+    /// Returns the block unchanged, followed by a copy under the label of each kind of key, for the caller to try in
+    /// turn. Go detects the kind of a key from its content, whatever the label says.
     package static func underEachLabelOfKeys(_ block: String) -> [String] {
         let lines: [Substring] = block.split(separator: "\n")
         let body: String = lines.dropFirst().dropLast().joined(separator: "\n")

@@ -1,7 +1,7 @@
 internal import NIOCore
 package import NIOSSL
 
-/// A context, and what it was made of.
+/// An `NIOSSLContext` together with its configuration, from which further contexts can be made.
 package struct PreparedContext: Sendable {
     package let configuration: TLSConfiguration
     package let context: NIOSSLContext
@@ -17,12 +17,13 @@ extension TLSConfiguration {
     /// not read, sends none.
     private static let closeNotifyTimeout = TimeAmount.milliseconds(100)
 
-    /// Settings of both servers and clients.
+    /// Applies the settings that servers and clients have in common: versions, cipher suites, curves and signature
+    /// algorithms.
     package mutating func set(_ settings: TLSSettings, _ suites: CipherSuites) {
         let minimum = suites.needsTLS13 ? .tls13 : settings.minimumVersion
         minimumTLSVersion = minimum == .tls13 ? .tlsv13 : .tlsv12
         maximumTLSVersion = settings.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
-        // Go's default has no suite without forward secrecy; NIOSSL's has.
+        // NIOSSL's default list has suites without forward secrecy. Go's default has none, and neither has this list.
         cipherSuites = suites.tls12 ?? "ECDH+AESGCM:ECDH+CHACHA20:ECDH+AES256:ECDH+AES128"
         // BoringSSL's default lacks P-521, which etcd's self-signed certificates have, and Ed25519.
         curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]

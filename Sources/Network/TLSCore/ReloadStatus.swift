@@ -1,4 +1,5 @@
-/// How the reloads of a certificate with its key, of trusted authorities or of a revocation list have gone.
+/// Reports whether a TLS file could be reloaded, for metrics and health checks. The file is a certificate with its key,
+/// a CA file or a revocation list.
 package struct ReloadStatus: Sendable, Equatable {
     package enum Kind: String, Sendable {
         case certificate
@@ -7,11 +8,11 @@ package struct ReloadStatus: Sendable, Equatable {
     }
 
     package var kind: Kind
-    /// For a certificate with its key, the certificate's.
+    /// The path of the file. For a certificate with its key, this is the certificate's path.
     package var file: String
-    /// Attempts that have failed since the start.
+    /// The number of reloads that have failed since the start.
     package var failures: UInt64
-    /// Why the last attempt has failed; nil if what the file holds is in use.
+    /// The reason why the last reload failed, or nil if the file's current contents are in use.
     package var error: String?
     /// When the certificate in use expires, in seconds since 1970; nil for a revocation list.
     package var expiry: Int?
@@ -23,10 +24,11 @@ package struct ReloadStatus: Sendable, Equatable {
         self.error = error
     }
 
-    /// Certificates that cannot be reloaded stay in use; a list does not.
+    /// Whether new connections are refused because of this file. After a failed reload the previous certificates stay
+    /// in use, but a previous revocation list does not.
     package var refusesConnections: Bool { kind == .revocationList && error != nil }
 
-    /// One status for each file, although several listeners read it.
+    /// Merges the statuses of listeners that read the same file into one status for each file.
     package static func merged(_ all: [ReloadStatus]) -> [ReloadStatus] {
         all.reduce(into: []) { merged, next in
             guard let known = merged.firstIndex(where: { $0.kind == next.kind && $0.file == next.file }) else {

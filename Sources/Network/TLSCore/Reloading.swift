@@ -4,10 +4,10 @@ internal import NIOCore
 internal import Platform
 internal import Synchronization
 
-/// A value read from files, which are read again when one of them has changed. A reload that has failed is repeated at
-/// once after another change, and otherwise at most once a second.
+/// Holds a value that is read from files, and reads it again when one of the files has changed. A failed reload is
+/// retried at once after another change, and otherwise at most once a second.
 package final class Reloading<Value: Sendable>: Sendable {
-    /// nil for a missing file.
+    /// The stamp of each file, by which changes are detected. A missing file has nil.
     private typealias Stamps = [FileStamp?]
 
     private struct Failure {
@@ -17,9 +17,9 @@ package final class Reloading<Value: Sendable>: Sendable {
     }
 
     private struct State {
-        /// Those of the last attempt.
+        /// The stamps of the files at the last attempt to load them.
         var stamps: Stamps
-        /// Of the last attempt that succeeded.
+        /// The value from the last successful load.
         var value: Value
         var failure: Failure?
         var failures: UInt64 = 0
@@ -40,11 +40,11 @@ package final class Reloading<Value: Sendable>: Sendable {
     private let logger: Logger
     private let load: @Sendable () throws(TLSSetupError) -> Value
     private let state: Mutex<State>
-    /// Locked while the files are read.
+    /// This lock is held while the files are read, so that only one reload runs at a time.
     private let reading = Mutex(())
-    /// Reads for those who must not block: a long revocation list takes seconds.
+    /// The queue that reads the files for callers that must not block. A long revocation list takes seconds to read.
     private let queue = DispatchQueue(label: "reload")
-    /// A reload for ``status()`` is under way.
+    /// Whether a background reload that ``status()`` has started is in flight.
     private let isRefreshing = Atomic(false)
 
     /// - Throws: when the files cannot be used as they are now.
@@ -57,16 +57,18 @@ package final class Reloading<Value: Sendable>: Sendable {
         self.disk = disk
         self.logger = logger
         self.load = load
-        // Taken before the content is read: a change during the read is noticed later.
+        // Take the stamps before reading the files, so that a change during the read is noticed later.
         let stamps = Self.stamps(paths, disk)
         state = Mutex(State(stamps: stamps, value: try load()))
     }
 
-    /// The newest value that could be read: certificate and key are two files, which are replaced one after the other.
-    /// While one caller reads them, others wait: the former value may trust an authority that was removed long ago.
+    /// Returns the newest value that could be loaded. A failed reload keeps the previous value, because a certificate
+    /// and its key are two files that are replaced one after the other. While one caller reloads, the others wait,
+    /// because the previous value may trust an authority that was removed long ago.
     package func latest() -> Value { refreshed(waits: true).value }
 
-    /// What the files hold now, never a former value. Fails with a `TLSSetupError` while they cannot be used.
+    /// Returns the value that the files hold now, never a previous one. The future fails with a `TLSSetupError` while
+    /// the files cannot be used.
     func current(on eventLoop: any EventLoop) -> EventLoopFuture<Value> {
         let known = state.withLock { $0 }
         guard known.isDue(Self.stamps(paths, disk)) else { return eventLoop.makeCompletedFuture(known.result) }
@@ -75,8 +77,8 @@ package final class Reloading<Value: Sendable>: Sendable {
         return value.futureResult
     }
 
-    /// As of the last attempt. Begins the next one if it is due, so that a bad file shows before a client meets it.
-    /// Nil if there are no files.
+    /// Returns the status of the last reload, or nil if there are no files. Also starts the next reload if one is due,
+    /// so that a bad file is reported before a client is affected by it.
     package func status() -> ReloadStatus? {
         let known = state.withLock { $0 }
         if known.isDue(Self.stamps(paths, disk)), !isRefreshing.exchange(true, ordering: .acquiring) {
@@ -103,7 +105,7 @@ package final class Reloading<Value: Sendable>: Sendable {
     private func reload() -> State {
         let stamps = Self.stamps(paths, disk)
         var known = state.withLock { $0 }
-        // Another caller has just done it.
+        // Another caller may have reloaded the files while this one waited for the lock.
         guard known.isDue(stamps) else { return known }
         known.stamps = stamps
         let files: Logger.MetadataValue = .array(paths.map { .string($0) })
@@ -119,7 +121,7 @@ package final class Reloading<Value: Sendable>: Sendable {
                 nextLine = now + Self.logInterval
                 log(["files": files, "error": "\(error)"])
             }
-            // A long file that stays damaged takes at most a tenth of a core.
+            // Back off in proportion to the load time, so that a large damaged file takes at most a tenth of a core.
             let pause = max(Self.retryInterval, (now - start) * 10)
             known.failure = Failure(error: error, nextAttempt: now + pause, nextLine: nextLine)
             known.failures += 1

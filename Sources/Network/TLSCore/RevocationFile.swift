@@ -1,21 +1,22 @@
 internal import Base
 internal import SwiftASN1
 
-/// Splits a file into its revocation lists: DER and PEM in any order, with text and certificates in PEM between them.
-/// Anything else is an error, since it may be what is left of a list.
+/// Splits a file into its certificate revocation lists. The lists may be DER or PEM in any order, with plain text and
+/// PEM certificates between them. Anything else is an error, because it may be the remains of a damaged list.
 struct RevocationFile {
     private static let begin: [UInt8] = Array("-----BEGIN ".utf8)
     private static let end: [UInt8] = Array("-----END ".utf8)
     private static let dashes: [UInt8] = Array("-----".utf8)
-    /// The first line of `openssl crl -text`.
+    /// The first line that `openssl crl -text` prints.
     private static let heading: [UInt8] = Array("Certificate Revocation List (CRL)".utf8)
-    /// So many characters of Base64 that begin with a sequence are no text.
+    /// A run of this many Base64 characters that starts like a DER sequence is treated as encoded data, not as plain
+    /// text.
     private static let base64Line: Int = 60
 
     private var rest: ArraySlice<UInt8>
     private var lists: [DERTree] = []
 
-    /// - Returns: at least one. O(bytes).
+    /// Returns the lists in the file, of which there is at least one. Takes O(bytes) time.
     static func lists(in bytes: [UInt8]) throws -> [DERTree] {
         var file = RevocationFile(rest: bytes[...])
         try file.read()
@@ -53,7 +54,8 @@ struct RevocationFile {
         if lists.isEmpty { throw RevocationList.Malformed(description: "it holds no list") }
     }
 
-    /// A list begins with two sequences. So may a serial number in text, but that has no object identifier.
+    /// Consumes and returns the DER list at the current position, or returns nil if there is none. A list begins with
+    /// two nested sequences. The text of a serial number can look the same, but contains no object identifier.
     private mutating func takeDER() throws -> DERTree? {
         guard rest.first == 0x30, let first = rest.dropFirst().first else { return nil }
         let lengthBytes: Int = first < 0x80 ? 0 : Int(first & 0x7F)
@@ -68,12 +70,13 @@ struct RevocationFile {
             rest = body.dropFirst(length)
             return list
         }
-        // In UTF-8 no byte from 0x80 to 0x84 follows a digit.
+        // These bytes cannot be text: the sequence tag is the digit 0, and in UTF-8 no byte from 0x80 to 0x84 follows a
+        // digit.
         if first >= 0x80 { throw failure("a list that is damaged or cut short") }
         return nil
     }
 
-    /// - Returns: nil for a certificate.
+    /// Consumes the PEM block at the current position, and returns its content, or nil if the block is a certificate.
     private mutating func takePEM() throws -> DERTree? {
         let label: ArraySlice<UInt8> = rest.dropFirst(Self.begin.count).prefix { $0 != Self.dashes[0] }
         guard rest[label.endIndex...].starts(with: Self.dashes) else { throw failure("a block that is cut short") }
@@ -83,7 +86,7 @@ struct RevocationFile {
         guard let block = Base64.decodeWholeGroups(body.filter { !Self.isSpace($0) }).flatMap({ try? DERTree($0) })
         else { throw failure("a block that is damaged") }
         rest = rest[(body.endIndex + last.count)...]
-        // Whatever the label says: only a list has a time among its fields.
+        // A list may be mislabelled as a certificate, but only a list has a time among its top-level fields.
         let hasTime: Bool =
             block.children.first?.children.contains { [.utcTime, .generalizedTime].contains($0.identifier) } ?? false
         return hasTime || !label.elementsEqual("CERTIFICATE".utf8) ? block : nil

@@ -3,7 +3,7 @@ internal import SwiftASN1
 /// The serial numbers in a file of certificate revocation lists: RFC 5280 section 5. As in etcd, only serial numbers
 /// are compared, not the issuers of list and certificate.
 package struct RevocationList: Equatable {
-    /// Big-endian, without leading zeros.
+    /// The revoked serial numbers, big-endian and without leading zeros.
     private var serials: Set<[UInt8]> = []
 
     /// - Parameter bytes: one or more lists in DER or PEM; see ``RevocationFile``.
@@ -12,7 +12,8 @@ package struct RevocationList: Equatable {
         for list in try RevocationFile.lists(in: bytes) { try add(list) }
     }
 
-    /// Checks every field, because a certificate or a request has nearly the form of an empty list.
+    /// Adds the serial numbers of one list. Every field is checked, because a certificate or a signing request has
+    /// nearly the form of an empty list.
     private mutating func add(_ list: DERTree) throws {
         let parts: [DERTree] = list.children
         guard parts.map(\.identifier) == [.sequence, .sequence, .bitString] else { throw Malformed() }
@@ -20,7 +21,7 @@ package struct RevocationList: Equatable {
         func take(_ identifiers: ASN1Identifier...) -> DERTree? {
             fields.first.map { identifiers.contains($0.identifier) } == true ? fields.removeFirst() : nil
         }
-        // Version, if any; algorithm; issuer; this update; next update, if any.
+        // The fields are the optional version, the algorithm, the issuer, this update, and the optional next update.
         _ = take(.integer)
         guard take(.sequence) != nil, take(.sequence) != nil, take(.utcTime, .generalizedTime) != nil else {
             throw Malformed()
@@ -36,10 +37,11 @@ package struct RevocationList: Equatable {
 
     package var count: Int { serials.count }
 
-    /// - Parameter serial: big-endian.
+    /// Returns whether the big-endian serial number is revoked.
     package func contains(serial: some Sequence<UInt8>) -> Bool { serials.contains(Self.canonical(serial)) }
 
-    /// NIOSSL gives a certificate's serial number without its sign.
+    /// Returns the absolute value of a DER integer, because NIOSSL gives a certificate's serial number without its
+    /// sign.
     private static func magnitude(_ integer: ArraySlice<UInt8>) -> [UInt8] {
         guard let first = integer.first, first >= 0x80, let last = integer.lastIndex(where: { $0 != 0 }) else {
             return Array(integer)

@@ -2,8 +2,8 @@ package import NIOSSL
 internal import Platform
 internal import Synchronization
 
-/// The authorities that the machine trusts, from the same places as in Go: the first readable one of some files, and
-/// all files of some directories. Read from disk once, on first use, and kept.
+/// Loads the certificate authorities that the machine trusts, from the same places as Go: the first readable one of the
+/// usual bundle files, and all files in the usual directories. They are read from disk on first use, and then cached.
 ///
 /// Usable from any thread.
 package final class SystemAuthorities: Sendable {
@@ -30,8 +30,8 @@ package final class SystemAuthorities: Sendable {
         directories = places("SSL_CERT_DIR", Self.usualDirectories) { $0.split(separator: ":").map(String.init) }
     }
 
-    /// Without duplicates. Empty on a machine that has none: no certificate is trusted there. Blocks on the disk the
-    /// first time.
+    /// Returns the system's authorities without duplicates. The result is empty on a machine that has none, where no
+    /// certificate is trusted. The first call blocks on the disk.
     /// - Throws: when files exist and none of them can be used.
     package func certificates() throws(TLSSetupError) -> [NIOSSLCertificate] {
         try kept.withLock { kept throws(TLSSetupError) in
@@ -64,13 +64,14 @@ package final class SystemAuthorities: Sendable {
         var certificates: [NIOSSLCertificate] = []
         var known: Set<NIOSSLCertificate> = []
         var stamps: Set<FileStamp> = []
-        /// The first one.
+        /// The first error that occurred while reading.
         var failure: String?
 
         mutating func note(_ failure: String) { self.failure = self.failure ?? failure }
     }
 
-    /// - Returns: whether the file is there and can be read.
+    /// Adds the certificates in a file to `found`.
+    /// - Returns: whether the file exists and can be read.
     @discardableResult
     private func read(_ path: String, into found: inout Found) -> Bool {
         let bytes: [UInt8]

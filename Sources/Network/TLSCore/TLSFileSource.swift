@@ -1,7 +1,8 @@
 internal import MartletPOSIX
 package import Platform
 
-/// Where certificates, keys and revocation lists are read from.
+/// The file operations with which certificates, keys and revocation lists are read. The files can be the system's,
+/// those of a `StampingDisk`, or bytes in memory.
 package struct TLSFileSource: Sendable {
     package static let system: TLSFileSource = TLSFileSource { _ in nil }
 
@@ -9,7 +10,7 @@ package struct TLSFileSource: Sendable {
     let stamp: @Sendable (_ path: String) throws(DiskError) -> FileStamp
     let list: @Sendable (_ directory: String) throws(DiskError) -> [String]
 
-    /// - Parameter inMemory: what stands in for the file at a path; nil for the system's file.
+    /// - Parameter inMemory: returns the bytes that stand in for the file at a path, or nil to read the real file.
     package init(inMemory: @escaping @Sendable (String) -> [UInt8]?) {
         read = { (path, limit) throws(DiskError) in
             if let bytes = inMemory(path) { return bytes }

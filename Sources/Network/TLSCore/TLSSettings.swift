@@ -1,43 +1,48 @@
 /// The TLS settings from etcd's flags, for one kind of listener and for the connections that the member opens itself.
 package struct TLSSettings: Sendable, Equatable {
-    /// PEM files; the certificate may have its intermediates behind it.
+    /// The paths of the certificate and its key, in PEM. The certificate may be followed by its intermediates.
     package var certificateFile = ""
     package var keyFile = ""
-    /// The member's certificate as a client; empty: the same as for a server.
+    /// The path of the certificate that the member presents as a client. If it is empty, the server certificate is
+    /// used.
     package var clientCertificateFile = ""
     package var clientKeyFile = ""
-    /// PEM file of authorities; empty: the system's. If set, clients need certificates, as in etcd.
+    /// The path of a PEM file with the trusted authorities, or empty to trust the system's. If it is set, clients need
+    /// certificates, as in etcd.
     package var trustedCAFile = ""
     package var demandsClientCertificates = false
-    /// One or more lists in DER or PEM; empty: nothing is revoked.
+    /// The path of a file with one or more revocation lists in DER or PEM, or empty if nothing is revoked.
     package var revocationListFile = ""
-    /// Common names of which the other side's certificate must have one; empty: any.
+    /// The peer's certificate must have one of these common names. An empty list allows any name.
     package var allowedCommonNames: [String] = []
-    /// Host names or addresses of which the other side's certificate must be valid for one; empty: any.
+    /// The peer's certificate must be valid for one of these host names or addresses. An empty list allows any host.
     package var allowedHostNames: [String] = []
     /// Whether the names in a client's certificate must fit the address that it comes from.
     package var checksClientAddress = false
-    /// Names of RFC suites, such as `TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`; empty: the library's choice.
+    /// The RFC names of the allowed cipher suites, such as `TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`. An empty list
+    /// selects the defaults.
     package var cipherSuites: [String] = []
     package var minimumVersion = TLSProtocol.tls12
     package var maximumVersion: TLSProtocol?
-    /// Whether the certificates of dialled servers are not verified: where all members have created their own
-    /// certificates, or by an operator's choice.
+    /// Whether to skip verifying the certificates of dialled servers. It is set when all members use self-signed
+    /// certificates, or by the operator's choice.
     package var trustsAllServers = false
-    /// The name that certificates of servers must be valid for, whatever the URL says; empty: the URL's host.
+    /// The name that servers' certificates must be valid for, whatever the URL says. If it is empty, the URL's host is
+    /// used.
     package var serverName = ""
-    /// The flags that these settings come from, for errors.
+    /// The names of the flags that these settings come from, for error messages.
     package var flags = TLSFlags.clients
 
     package init() {}
 
-    /// Neither certificate nor key.
+    /// Whether neither a certificate nor a key is configured.
     package var isEmpty: Bool { certificateFile.isEmpty && keyFile.isEmpty }
 
     /// Whether connections without a certificate are refused.
     package var verifiesClients: Bool { demandsClientCertificates || !trustedCAFile.isEmpty }
 
-    /// - Throws: for contradictory settings; reads no file.
+    /// Checks the settings without reading any file.
+    /// - Throws: if the settings contradict each other.
     package func validate() throws(TLSSetupError) {
         if certificateFile.isEmpty != keyFile.isEmpty {
             throw TLSSetupError(
@@ -48,7 +53,8 @@ package struct TLSSettings: Sendable, Equatable {
                 "ClientKeyFile and ClientCertFile must both be present or both absent: "
                     + "key: \(clientKeyFile), cert: \(clientCertificateFile)]")
         }
-        // As in etcd, only with a certificate: a template may set both to nothing for a member without TLS.
+        // As in etcd, two blank allow-lists conflict only if there is a certificate: a template may set both to the
+        // empty string for a member without TLS.
         if !allowedCommonNames.isEmpty && !allowedHostNames.isEmpty
             && (!isEmpty || allowedCommonNames + allowedHostNames != ["", ""])
         {
@@ -72,7 +78,7 @@ package struct TLSSettings: Sendable, Equatable {
     }
 }
 
-/// The names, without `--`, of the flags that name files.
+/// The names, without `--`, of the flags for one set of TLS files. Error messages use them to name the flag to correct.
 package struct TLSFlags: Sendable, Equatable {
     package var certificate: String
     package var key: String
@@ -84,7 +90,7 @@ package struct TLSFlags: Sendable, Equatable {
     package static let clients = TLSFlags(prefix: "", revocationList: "client-crl-file")
     package static let peers = TLSFlags(prefix: "peer-", revocationList: "peer-crl-file")
     package static let metrics: TLSFlags = TLSFlags(prefix: "metrics-", revocationList: "metrics-crl-file")
-    /// For a program that only dials.
+    /// The flags of the discovery client, which only dials and has no listener.
     package static let discovery = TLSFlags(
         certificate: "discovery-cert", key: "discovery-key", authorities: "discovery-cacert")
 
@@ -107,14 +113,14 @@ package struct TLSFlags: Sendable, Equatable {
     }
 }
 
-/// The versions that etcd's flags name.
+/// The TLS versions that `--tls-min-version` and `--tls-max-version` accept.
 package enum TLSProtocol: String, Sendable, CaseIterable, Comparable {
     case tls12 = "TLS1.2"
     case tls13 = "TLS1.3"
 
     package static func < (a: TLSProtocol, b: TLSProtocol) -> Bool { a == .tls12 && b == .tls13 }
 
-    /// - Throws: for a text that names none of them.
+    /// - Throws: if `text` is not the name of a supported version.
     package init(named text: String) throws(TLSSetupError) {
         guard let version = TLSProtocol(rawValue: text) else {
             throw TLSSetupError("unexpected TLS version \"\(text)\", must be one of [TLS1.2 TLS1.3]")
@@ -123,22 +129,22 @@ package enum TLSProtocol: String, Sendable, CaseIterable, Comparable {
     }
 }
 
-/// Settings or files with which TLS cannot be set up: what, which file, and what to do.
+/// An error in the TLS settings or files. Its text says what is wrong, in which file, and what to do.
 package struct TLSSetupError: Error, Equatable, CustomStringConvertible {
     package var description: String
     package init(_ description: String) { self.description = description }
 }
 
-/// The named limits of TLS.
+/// The limits on the sizes of TLS files and messages, and on the duration of a handshake.
 package enum TLSLimits {
-    /// Bytes of a certificate, key or authority file.
+    /// The maximum size of a certificate, key or CA file, in bytes.
     package static let fileBytes = 4 << 20
-    /// Bytes of a revocation list.
+    /// The maximum size of a revocation list file, in bytes.
     package static let revocationListBytes = 64 << 20
-    /// Bytes of a client's first message with its record headers.
+    /// The maximum size of a ClientHello with its record headers, in bytes.
     package static let helloBytes = 32 << 10
-    /// Bytes that a server may write before its client's first message has arrived.
+    /// The maximum number of bytes that a server may write before the ClientHello has arrived.
     package static let earlyBytes = 64 << 10
-    /// Timeout of a handshake, the checks of the certificate included.
+    /// The timeout of a handshake, including the checks of the certificate.
     package static let handshakeSeconds: Int64 = 10
 }

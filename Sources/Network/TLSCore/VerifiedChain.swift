@@ -1,17 +1,18 @@
 package import NIOCore
 package import NIOSSL
 
-/// The verification of one connection's peer. Used on the connection's event loop only.
+/// Runs `ChainVerifier` for one connection as NIOSSL's verification callback, and keeps the result for
+/// `HandshakeGuard`. It is used only on the connection's event loop.
 package final class VerifiedChain {
     private let verifier: ChainVerifier
-    /// What the peer has sent, its own certificate first.
+    /// The certificates that the peer has sent, its own certificate first.
     private(set) var certificates: [NIOSSLCertificate] = []
-    /// Nil before the verification, which a resumed session leaves out.
+    /// The result of the verification, or nil if it has not run. It never runs for a resumed session.
     private(set) var verdict: Result<Void, TLSHandshakeError>?
 
     package init(_ verifier: ChainVerifier) { self.verifier = verifier }
 
-    /// NIOSSL's callback, in place of BoringSSL's verifier.
+    /// Verifies the peer's certificates. NIOSSL calls this method in place of BoringSSL's verifier.
     package func verify(_ certificates: [NIOSSLCertificate], _ promise: EventLoopPromise<NIOSSLVerificationResult>) {
         self.certificates = certificates
         do throws(TLSHandshakeError) {

@@ -3,7 +3,7 @@ internal import Crypto
 internal import SwiftASN1
 internal import _CryptoExtras
 
-/// The fields of a certificate that its verification needs: RFC 5280 section 4.
+/// A parsed certificate (RFC 5280 section 4), with the fields that `ChainVerifier` needs.
 struct X509Certificate: Sendable {
     struct Malformed: Error {}
 
@@ -15,17 +15,18 @@ struct X509Certificate: Sendable {
     let encoded: [UInt8]
     let issuer: ArraySlice<UInt8>
     let subject: ArraySlice<UInt8>
-    /// Seconds since 1970.
+    /// The period in which the certificate is valid, in seconds since 1970.
     let validity: (start: Int, end: Int)
     let maySign: Bool
-    /// Version 1 has no extensions to say that it may sign. Only a trusted one counts as an authority.
+    /// Whether the basic constraints mark the certificate as an authority. A version 1 certificate has no extensions,
+    /// so it counts as an authority only if it is trusted directly.
     let isMarkedAsAuthority: Bool
-    /// How many intermediate authorities may follow.
+    /// The maximum number of intermediate authorities below this one, or nil for no limit.
     let pathLength: Int?
     let alternativeNames: [GeneralName]
     let constraints: NameConstraints?
     let hasUnknownCriticalExtension: Bool
-    /// Empty for any.
+    /// The extended key usages. An empty list allows any purpose.
     private let purposes: [ASN1ObjectIdentifier]
     private let body: DERTree
     private let algorithm: DERTree
@@ -39,7 +40,7 @@ struct X509Certificate: Sendable {
         body = parts[0]
         algorithm = parts[1]
         signature = parts[2].bytes.dropFirst()
-        // The algorithm, the issuer, the validity, the subject and the key.
+        // The five sequences in the body are the algorithm, the issuer, the validity, the subject and the key.
         let fields: [DERTree] = body.children.filter { $0.identifier == .sequence }
         guard fields.count == 5, fields[0].encoded == algorithm.encoded, fields[2].children.count == 2 else {
             throw Malformed()
@@ -64,7 +65,7 @@ struct X509Certificate: Sendable {
         maySign = (isMarkedAsAuthority || !isVersion3) && signsCertificates
         purposes = try body.extensionValue("2.5.29.37")?.children.map { try .init(derEncoded: $0.encoded) } ?? []
         alternativeNames = try body.extensionValue("2.5.29.17")?.children.compactMap(GeneralName.init) ?? []
-        // Other letters could fold to those of an excluded name.
+        // Names must be ASCII, because case folding could turn other letters into those of an excluded name.
         guard alternativeNames.allSatisfy({ $0.kind == .address || $0.bytes.allSatisfy { $0 < 0x80 } }) else {
             throw Malformed()
         }
@@ -79,7 +80,8 @@ struct X509Certificate: Sendable {
         purposes.isEmpty || purposes.contains(purpose) || purposes.contains(Self.anyPurpose)
     }
 
-    /// Go takes RSA keys of 1,024 to 8,192 bits: shorter ones can be broken, and longer ones occupy the event loop.
+    /// False for an RSA key outside Go's range of 1,024 to 8,192 bits. Shorter keys can be broken, and longer ones
+    /// occupy the event loop.
     var hasAcceptedKeySize: Bool {
         guard key.children.first?.children.first?.is("1.2.840.113549.1.1.1") == true else { return true }
         let numbers: DERTree? = key.children.last.flatMap { try? DERTree($0.bytes.dropFirst()) }
@@ -89,7 +91,7 @@ struct X509Certificate: Sendable {
         return (1024...8192).contains(8 * modulus.count - first.leadingZeroBitCount)
     }
 
-    /// Whether both stand for the same authority, as a certificate and its renewal do.
+    /// Returns whether this certificate and `other` stand for the same authority, as a certificate and its renewal do.
     func hasIdentity(of other: X509Certificate) -> Bool {
         subject == other.subject && key.encoded == other.key.encoded && alternativeNames == other.alternativeNames
     }
@@ -100,12 +102,12 @@ struct X509Certificate: Sendable {
         case pkcs1, pss, ecdsa
     }
 
-    /// With the bits of their SHA-2 digests. Go refuses SHA-1 and MD5.
+    /// The accepted signature algorithms, with the size of their SHA-2 digests in bits. Go refuses SHA-1 and MD5.
     private static let schemes: [(name: ASN1ObjectIdentifier, scheme: Scheme, bits: Int)] = [
         ("1.2.840.113549.1.1.11", .pkcs1, 256), ("1.2.840.113549.1.1.12", .pkcs1, 384),
         ("1.2.840.113549.1.1.13", .pkcs1, 512), ("1.2.840.10045.4.3.2", .ecdsa, 256),
         ("1.2.840.10045.4.3.3", .ecdsa, 384), ("1.2.840.10045.4.3.4", .ecdsa, 512),
-        // For RSASSA-PSS the digest is a parameter.
+        // For RSASSA-PSS the digest is a parameter of the algorithm, so these entries are the identifiers of digests.
         ("2.16.840.1.101.3.4.2.1", .pss, 256), ("2.16.840.1.101.3.4.2.2", .pss, 384),
         ("2.16.840.1.101.3.4.2.3", .pss, 512),
     ]
@@ -161,7 +163,7 @@ struct X509Certificate: Sendable {
 }
 
 extension DERTree {
-    /// Of a UTCTime or a GeneralizedTime.
+    /// The time in a UTCTime or GeneralizedTime node, in seconds since 1970.
     fileprivate var secondsSince1970: Int {
         get throws {
             let (date, seconds): (CivilDate, Int)

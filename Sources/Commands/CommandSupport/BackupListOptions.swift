@@ -3,7 +3,7 @@ internal import Base
 internal import MartletBackupFormat
 internal import MartletBackupRestoring
 
-/// `backup list`, which both tools have.
+/// The options and the implementation of `backup list`, which `martletctl` and `martletutl` share.
 package struct BackupListOptions: ParsableArguments {
     package static let abstract: String = "Shows the revisions and times that a continuous backup can restore."
     package static let discussion: String = """
@@ -43,7 +43,7 @@ package struct BackupListOptions: ParsableArguments {
 }
 
 extension OutputFormat {
-    /// In JSON the column `first time` is `firstTime`.
+    /// Prints rows in this format. JSON keys are the column names in camel case, so `first time` becomes `firstTime`.
     fileprivate func print(columns: [String], rows: [[JSON]]) throws {
         let keys: [String] = columns.map { column in
             column.split(separator: " ").reduce("") {

@@ -8,7 +8,7 @@ internal import MartletPlatformLinux
 internal import MartletStreams
 internal import Platform
 
-/// The keys that open encrypted files.
+/// The `--identity` option, which names the files with the age keys that decrypt backups and snapshots.
 package struct IdentityOptions: ParsableArguments {
     private static let byteLimit: Int = 1 << 20
 
@@ -19,7 +19,7 @@ package struct IdentityOptions: ParsableArguments {
 
     func identities() throws -> [AgeIdentity] {
         try (identity?.values ?? []).flatMap { path -> [AgeIdentity] in
-            // An error would print it.
+            // Refuse a secret key given in place of a path, because the error for a missing file would print it.
             guard !path.contains("AGE-SECRET-KEY-") else {
                 throw CommandFailure(.arguments, "--identity takes the name of a file, not the key")
             }
@@ -30,17 +30,18 @@ package struct IdentityOptions: ParsableArguments {
         }
     }
 
-    /// - Parameter place: a directory, or a URL of S3.
+    /// Opens a backup location with the keys of `--identity`.
+    /// - Parameter place: a directory or an S3 URL.
     package func location(_ place: String) throws -> BackupLocation {
         BackupLocation(try Self.bucket(at: place) ?? DirectoryStore(place), identities: try identities())
     }
 
-    /// Nil for a directory.
-    /// - Parameter warn: gets the troubles that the client of the bucket goes on to overcome.
+    /// Returns the S3 store that `place` names, or nil if `place` is a directory.
+    /// - Parameter warn: receives the errors that the S3 client goes on to recover from.
     package static func bucket(
         at place: String, warn: @escaping @Sendable (String) -> Void = { Terminal.note("warning: \($0)") }
     ) throws -> (any FileStore)? {
-        // A mistyped URL must not become a directory on the host that is to be survived.
+        // A mistyped URL must not be taken for a local directory, or the backup would be lost together with its host.
         let isURL: Bool = place.prefix(while: { $0 != "/" }).hasSuffix(":") && place.contains("://")
         guard isURL || place.lowercased().hasPrefix("s3:") else { return nil }
         do {
@@ -51,7 +52,7 @@ package struct IdentityOptions: ParsableArguments {
     }
 }
 
-/// A state in a backup.
+/// The options that select which state of a backup to restore: a revision or a time, and a history.
 package struct BackupTargetOptions: ParsableArguments {
     @Option(help: "The last revision to restore.") var revision: String?
     @Option(help: "Restores all that the backup had received at this time (RFC 3339).") var time: String?
@@ -66,7 +67,8 @@ package struct BackupTargetOptions: ParsableArguments {
         return source
     }
 
-    /// Runs a restore with a progress line. A refusal gets this command line for each of its candidates.
+    /// Runs a restore with a progress line. If the restore is refused, the error lists a command line for each state
+    /// that the operator could choose instead.
     package func run<Value>(_ activity: String, _ work: ((Int64, Int64) -> Void) throws -> Value) throws -> Value {
         do { return try Terminal.withProgress(activity, work) } catch let refusal as RestoreRefusal {
             let commands = refusal.candidates.map { "\n\n# \($0.summary)\n\(Self.command(with: $0.flags))" }
@@ -75,7 +77,8 @@ package struct BackupTargetOptions: ParsableArguments {
         }
     }
 
-    /// This process's command line with another target or bump, and without passwords.
+    /// Returns this process's command line, without passwords, and with the flags in `target` replacing the given
+    /// target or revision bump.
     private static func command(with target: String) -> String {
         var replaced: [String] = ["--user", "--password", "--auth-jwt-token"]
         if target.contains("--revision") { replaced += ["--history", "--revision", "--time"] }
@@ -103,7 +106,8 @@ package struct BackupTargetOptions: ParsableArguments {
             }
             return .revision(revision)
         case (nil, let text?):
-            // The parser carries what is too large, such as 30 February, into the next field.
+            // The parser turns an invalid date such as 30 February into a later one, so check that the text survives a
+            // round trip.
             let local: String = String(text.prefix(19))
             guard let time = RFC3339.milliseconds(of: text), let plain = RFC3339.milliseconds(of: local + "Z"),
                 plain >= 0, RFC3339.text(milliseconds: plain).hasPrefix(local)

@@ -10,7 +10,7 @@ package struct CommandFailure: Error, CustomStringConvertible {
     }
 
     package let code: Int32
-    /// Empty for no message.
+    /// The error message. If it is empty, the command exits without printing one.
     package let description: String
 
     package init(_ code: Code, _ description: String) { self.init(status: code.rawValue, description) }

@@ -1,12 +1,12 @@
 internal import Base
 
-/// Bytes in Go's quotes, which etcdctl prints and reads.
+/// Converts between bytes and Go's quoted strings, which etcdctl prints and reads.
 package enum GoString {
     private static let letters: [(byte: UInt8, letter: Unicode.Scalar)] = [
         (7, "a"), (8, "b"), (12, "f"), (10, "n"), (13, "r"), (9, "t"), (11, "v"), (92, "\\"), (34, "\""),
     ]
 
-    /// As `%q` does: what is printable stays, all else is escaped.
+    /// Quotes bytes as Go's `%q` does: printable characters stay, and all others are escaped.
     package static func quote(_ bytes: some Collection<UInt8>) -> String {
         var rest = Array(bytes)[...]
         var text = String.UnicodeScalarView()
@@ -40,7 +40,8 @@ package enum GoString {
         }
     }
 
-    /// Takes a string in double quotes or back quotes from the start; nil if there is none.
+    /// Consumes a string in double quotes or back quotes from the start of `rest`, and returns its bytes. Returns nil
+    /// if there is no valid quoted string.
     package static func unquote(_ rest: inout ArraySlice<UInt8>) -> [UInt8]? {
         guard let quote = rest.popFirst(), quote == 34 || quote == 96 else { return nil }
         var bytes: [UInt8] = []
@@ -79,7 +80,8 @@ package enum GoString {
 
     package static func isSpace(_ byte: UInt8) -> Bool { byte == 32 || (9...13).contains(byte) }
 
-    /// The words of a line of input: bare, in single quotes as they stand, or in double quotes with escapes.
+    /// Splits a line of input into words. A word is bare, literal in single quotes, or in double quotes with escapes.
+    /// Returns nil if a quoted word is malformed.
     package static func words(of line: [UInt8]) -> [[UInt8]]? {
         var rest = line[...]
         var words: [[UInt8]] = []

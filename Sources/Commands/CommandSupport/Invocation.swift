@@ -1,16 +1,17 @@
 package import ArgumentParser
 internal import Base
 
-/// A command line in the syntax of etcd's tools, rewritten for swift-argument-parser.
+/// Parses a command line in the syntax of etcd's tools, and rewrites it for swift-argument-parser.
 ///
-/// Flags stand anywhere before `--`, also before the command; `--flag=false` turns one off; an option takes the next
-/// word whatever it begins with; a command may be shortened to a unique prefix; and words need not be UTF-8.
+/// In that syntax, flags may appear anywhere before `--`, even before the command. `--flag=false` turns a flag off. An
+/// option takes the next word as its value, whatever that word begins with. A command may be shortened to a unique
+/// prefix, and words need not be UTF-8.
 package struct Invocation {
-    /// What tells the tools apart.
+    /// The parts of the syntax that differ between `martletctl` and `martletutl`.
     package struct Syntax: Sendable {
-        /// The flags of every command.
+        /// The type that declares the flags that every command accepts.
         package var globals: any ParsableArguments.Type
-        /// One-letter names of options.
+        /// Maps the one-letter name of an option to its long name.
         package var letters: [Character: String]
 
         package init(globals: any ParsableArguments.Type, letters: [Character: String]) {
@@ -25,10 +26,10 @@ package struct Invocation {
 
     package private(set) var command: any ParsableCommand.Type
     package private(set) var path: [String] = []
-    /// By long name, in the order given.
+    /// The flags and options with their long names, in the order given.
     package private(set) var settings: [(name: String, value: String)] = []
     package private(set) var operands: [[UInt8]] = []
-    /// How many of the operands stood before `--`; nil without it.
+    /// The number of operands before `--`, or nil if there is no `--`.
     package private(set) var terminator: Int?
     package private(set) var wantsHelp: Bool = false
     private let syntax: Syntax
@@ -73,7 +74,7 @@ package struct Invocation {
         }
     }
 
-    /// The words for `parseAsRoot`.
+    /// The rewritten command line, to be passed to `parseAsRoot`.
     package var arguments: [String] {
         if wantsHelp || !command.configuration.subcommands.isEmpty { return path + ["--help"] }
         var values: [String: String] = [:]
@@ -89,7 +90,8 @@ package struct Invocation {
 
     private static func isFlag(_ word: [UInt8]) -> Bool { word.count > 1 && word[0] == UInt8(ascii: "-") }
 
-    /// - Returns: the words that do not name the command.
+    /// Finds the subcommand that `words` name, and sets `command` and `path`.
+    /// - Returns: the remaining words.
     private mutating func findCommand(in words: ArraySlice<[UInt8]>) throws -> [[UInt8]] {
         var words = words
         var others: [[UInt8]] = []
@@ -99,7 +101,7 @@ package struct Invocation {
             if Self.isFlag(word) {
                 others.append(word)
                 if text.contains("=") || (!text.hasPrefix("--") && word.count > 2) { continue }
-                // It may belong to the next word's command, as in `endpoint --cluster status`.
+                // The flag may belong to a subcommand that is named later, as in `endpoint --cluster status`.
                 let name: String =
                     text.last.flatMap { text.count == 2 ? syntax.letters[$0] : nil } ?? String(text.dropFirst(2))
                 let kind: Kind? = kinds[name] ?? children.lazy.compactMap { Self.kinds(of: $0)[name] }.first
@@ -162,7 +164,7 @@ package struct Invocation {
         settings.append((name, value))
     }
 
-    /// From the declarations: a property `dataDir` is `--data-dir`.
+    /// Finds the name and kind of each flag of `type` by reflection. A property `dataDir` is the flag `--data-dir`.
     private static func kinds(of type: any ParsableArguments.Type) -> [String: Kind] {
         var kinds: [String: Kind] = [:]
         for case (let label?, let wrapper) in Mirror(reflecting: type.init()).children {
@@ -181,7 +183,7 @@ package struct Invocation {
     }
 }
 
-/// Values between commas. A repeated option adds to them.
+/// The value of an option that takes a comma-separated list. If the option is repeated, the lists are joined.
 package struct CommaList: ExpressibleByArgument, Sendable {
     package let values: [String]
 

@@ -1,8 +1,10 @@
 internal import Base
 
-/// Other people's bytes, for a terminal and for a shell.
+/// Escapes untrusted bytes, such as keys and user names, so that they are safe to print to a terminal or to paste into
+/// a shell.
 package enum SafeText {
-    /// As they are if all can be seen, and none is a space or a quote; otherwise in Go's quotes.
+    /// Returns the bytes unchanged if all are printable and none is a space or a quote, and otherwise as a quoted Go
+    /// string.
     package static func word(_ bytes: some Collection<UInt8>) -> String {
         if !bytes.isEmpty, bytes.allSatisfy({ (0x23..<0x7F).contains($0) && $0 != UInt8(ascii: "\\") }) {
             return String(decoding: bytes, as: UTF8.self)
@@ -12,7 +14,7 @@ package enum SafeText {
         return isPlain ? String(decoding: bytes, as: UTF8.self) : quoted
     }
 
-    /// Text for one line: only what cannot be seen is escaped.
+    /// Returns the text with its unprintable characters escaped, so that it stays on one line.
     package static func line(_ text: String) -> String {
         text.unicodeScalars.map { scalar in
             scalar == "\"" || scalar == "\\"
@@ -21,10 +23,11 @@ package enum SafeText {
         }.joined()
     }
 
-    /// One word of a command line that is printed to be copied.
+    /// Quotes one word of a command line that is printed for the user to copy into a shell.
     package static func shellWord(_ text: String) -> String { shellWord(bytes: Array(text.utf8)) }
 
-    /// It goes by bytes, as a shell does: to `String`, a quote with an accent on it is no quote.
+    /// Quotes a word for a shell. This works on bytes, as a shell does, because `String` does not see a quote that is
+    /// followed by a combining accent as a quote.
     package static func shellWord(bytes: [UInt8]) -> String {
         let plain: Set<UInt8> = Set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:=,@".utf8)
         if !bytes.isEmpty, bytes.allSatisfy(plain.contains) { return String(decoding: bytes, as: UTF8.self) }
@@ -39,7 +42,8 @@ package enum SafeText {
 }
 
 extension Table {
-    /// Columns without a frame. The last one stands at the left, since it may be long; the others at the right.
+    /// The table as columns without a frame. The last column is left-aligned because it may be long, and the others are
+    /// right-aligned.
     package var columns: String {
         let all: [[String]] = [header.map { $0.uppercased() }] + rows
         let widths: [Int] = header.indices.map { column in all.map { $0[column].count }.max() ?? 0 }

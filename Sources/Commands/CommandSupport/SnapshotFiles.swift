@@ -3,7 +3,7 @@ internal import Base
 package import MartletOperations
 internal import MartletStreams
 
-/// `snapshot restore`, which both tools have.
+/// The options and the implementation of `snapshot restore`, which `martletctl` and `martletutl` share.
 package struct RestoreOptions: ParsableArguments {
     package static let abstract: String = "Makes the data directory of a new cluster's member from a snapshot."
     package static let discussion: String = """
@@ -34,7 +34,7 @@ package struct RestoreOptions: ParsableArguments {
     package var skipHashCheck: Bool = false
     @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
     package var bumpRevision: UInt64?
-    /// For the job of the Helm chart.
+    /// A hidden option for the Helm chart's restore job, which sets `Restore.bumpTarget`.
     @Option(help: .private) var bumpTarget: Int64 = 0
     @Flag(help: "Makes all earlier revisions count as compacted; goes with --bump-revision.")
     var markCompacted: Bool = false
@@ -46,7 +46,9 @@ package struct RestoreOptions: ParsableArguments {
 
     package init() {}
 
-    /// - Parameter impliesMark: whether a bump, also one that is yet to be chosen, needs no `--mark-compacted`.
+    /// Validates the options, and returns the restore that they describe.
+    /// - Parameter impliesMark: whether a revision bump, even one that is yet to be chosen, needs no
+    ///   `--mark-compacted`.
     package func settings(impliesMark: Bool = false) throws -> Restore {
         let isBumped: Bool = bumpRevision.map { $0 > 0 } ?? impliesMark
         guard markCompacted == isBumped || isBumped && impliesMark else {
@@ -71,7 +73,7 @@ package struct RestoreOptions: ParsableArguments {
         var restore: Restore = try settings()
         restore.checksVersion = true
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
-            // On SMB a locked file cannot be read, and the restore gives the better error.
+            // If the file cannot be read, such as a locked file on SMB, restoring from its path gives the better error.
             guard StreamSource.isPipe(file[0]) || (try? Packing.ofFile(file[0])) != nil else {
                 return try restore.run(from: file[0], progress: $0)
             }
@@ -86,7 +88,7 @@ package struct RestoreOptions: ParsableArguments {
     }
 }
 
-/// `snapshot status`, which both tools have.
+/// The options and the implementation of `snapshot status`, which `martletctl` and `martletutl` share.
 package struct StatusOptions: ParsableArguments {
     package static let abstract: String =
         "Prints a snapshot's hash, revision, number of keys, size and storage version."
@@ -114,7 +116,7 @@ package struct StatusOptions: ParsableArguments {
 }
 
 extension OutputFormat {
-    /// A value of a result, with its names in a table, in JSON and in fields.
+    /// One value of a command's result, with the name that it has in each of the formats `table`, `json` and `fields`.
     package struct Figure {
         fileprivate let names: (column: String, key: String, field: String)
         fileprivate let json: JSON

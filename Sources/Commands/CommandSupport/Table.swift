@@ -1,4 +1,4 @@
-/// Rows under a header, in the forms of etcd's tools.
+/// Formats rows under a header, in the output formats of etcd's tools.
 package struct Table {
     package var header: [String]
     package var rows: [[String]]
@@ -8,10 +8,10 @@ package struct Table {
         self.rows = rows
     }
 
-    /// A line for each row, without the header.
+    /// The table in the `simple` format: one comma-separated line for each row, without the header.
     package var simple: String { rows.map { $0.joined(separator: ", ") + "\n" }.joined() }
 
-    /// In a frame: the header in the middle of its cells, the values at the right.
+    /// The table in the `table` format: in a frame, with the header centred and the values right-aligned.
     package var framed: String {
         let widths: [Int] = header.indices.map { column in ([header] + rows).map { $0[column].count }.max() ?? 0 }
         func rule(_ left: String, _ middle: String, _ right: String) -> String {

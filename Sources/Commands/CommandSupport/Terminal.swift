@@ -3,12 +3,13 @@ internal import Base
 internal import Glibc
 internal import MartletPlatformLinux
 
-/// The standard streams of a tool, and its end.
+/// Gives the command-line tools their arguments, writes their output and errors, and exits with the right code.
 package enum Terminal {
     /// The arguments without the program's name, which need not be UTF-8.
     package static var words: [[UInt8]] { Array(ProcessArguments.all.dropFirst()) }
 
-    /// Ends the process if the bytes cannot be written: a script must not take a part for the whole.
+    /// Writes to standard output. If the write fails, the process exits with an error, so that a script does not take
+    /// partial output for the whole.
     package static func write(_ bytes: [UInt8]) {
         if OutputFile.output.write(bytes) { return }
         if errno == EPIPE { exit(128 + SIGPIPE) }
@@ -17,7 +18,7 @@ package enum Terminal {
 
     package static func print(_ line: String) { write(Array(line.utf8) + [UInt8(ascii: "\n")]) }
 
-    /// A line on standard error.
+    /// Prints a line to standard error.
     package static func note(_ line: String) { OutputFile.errors.write(line + "\n") }
 
     package static func fail(_ error: any Error) -> Never {
@@ -25,13 +26,13 @@ package enum Terminal {
         exit((error as? CommandFailure)?.code ?? 1)
     }
 
-    /// Prints help and exits if that is what was asked for.
+    /// Parses an invocation into the command to run. If help was requested, prints it and exits.
     package static func parse<Root: ParsableCommand>(
         _ invocation: Invocation, as root: Root.Type
     ) throws -> any ParsableCommand {
         do {
             var command: any ParsableCommand = try root.parseAsRoot(invocation.arguments)
-            // The parser's own command for help throws its text.
+            // For `--help` the parser returns its own help command, which throws the help text when it is run.
             if type(of: command) != invocation.command { try command.run() }
             return command
         } catch  where root.exitCode(for: error).isSuccess {
@@ -42,7 +43,8 @@ package enum Terminal {
         }
     }
 
-    /// Scripts read the lines of etcd's tool, so Martlet's own version goes to standard error.
+    /// Prints the version lines of etcd's tool. Scripts parse those lines, so Martlet's own version goes to standard
+    /// error.
     package static func printVersion(of tool: String) {
         let minor: String = Version.api.split(separator: ".").prefix(2).joined(separator: ".")
         print("\(tool) version: \(Version.api)\nAPI version: \(minor)")
@@ -66,7 +68,7 @@ package enum Terminal {
         defer { if shown != nil { OutputFile.errors.write("\r\u{1B}[K") } }
         return try body { done, total in
             let percent: Int64 = min(100, done * 100 / max(total, 1))
-            // Less is done before anybody has read the line.
+            // Up to 64 MiB the work is done before the line could be read, so no progress is shown.
             guard percent != shown, total > 64 << 20 else { return }
             shown = percent
             OutputFile.errors.write("\r\(title): \(percent) %")

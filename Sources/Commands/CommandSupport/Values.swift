@@ -1,9 +1,9 @@
 internal import ArgumentParser
 internal import Base
 
-/// An argument that may be any bytes.
+/// A command-line argument that may hold any bytes, even invalid UTF-8.
 package struct Bytes: ExpressibleByArgument, Sendable, Equatable {
-    /// Before the hexadecimal form of bytes that the parser's strings cannot hold.
+    /// Marks an argument as hexadecimal. That form carries the bytes that the parser's strings cannot hold.
     private static let mark: Unicode.Scalar = "\u{10FFFF}"
 
     package var bytes: [UInt8]
@@ -15,7 +15,7 @@ package struct Bytes: ExpressibleByArgument, Sendable, Equatable {
         bytes = (isEncoded ? Hexadecimal.bytes(argument.utf8.dropFirst(4)) : nil) ?? Array(argument.utf8)
     }
 
-    /// What `init(argument:)` turns into these bytes again.
+    /// The bytes as a string, which `init(argument:)` turns back into the same bytes.
     package var argument: String {
         if let text = String(validating: bytes, as: UTF8.self), text.unicodeScalars.first != Self.mark { return text }
         return String(Self.mark) + Hexadecimal.text(bytes)
@@ -24,7 +24,8 @@ package struct Bytes: ExpressibleByArgument, Sendable, Equatable {
     package var defaultValueDescription: String { argument }
 }
 
-/// A Boolean flag that is on by default, and so is declared as an option. It needs no value all the same.
+/// A Boolean flag that is on by default. It is declared as an option so that it can be set to false, but it may still
+/// be given without a value.
 package struct Switch: ExpressibleByArgument, ExpressibleByBooleanLiteral, Sendable {
     package let isOn: Bool
 

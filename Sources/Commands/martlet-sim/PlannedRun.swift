@@ -1,11 +1,11 @@
 import Foundation
 
-/// A scenario with a seed or several, and perhaps a bug. Searches run it in a process of its own, so a failed
-/// assertion ends only that one.
+/// Describes a simulation to run: a scenario, one or more seeds, and optionally a seeded bug. Searches execute it in a
+/// child process, so that a failed assertion ends only the child.
 struct PlannedRun: Sendable {
     var scenario: String
     var seed: UInt64
-    /// How many seeds, each greater by 1, until one fails.
+    /// The number of consecutive seeds to run, starting at `seed` and stopping at the first failure.
     var runs = 1
     var bug: String?
     var file: String?
@@ -14,17 +14,18 @@ struct PlannedRun: Sendable {
 
     struct Result: Sendable {
         var hasFailed: Bool
-        /// How the process has ended, such as `status 1`.
+        /// How the child process ended, such as `status 1`.
         var end: String
-        /// Of standard output and standard error.
+        /// The child's standard output and standard error, combined.
         var output: String
 
-        /// What a failed run has violated: a rule, or an assertion that has ended the process.
+        /// The rule that a failed run has violated, or the location of the assertion that ended the process.
         var violatedRule: String {
             for line in output.split(separator: "\n") {
                 if line.hasPrefix("VIOLATION ") { return String(line.dropFirst(10).prefix { $0 != ":" }) }
                 for mark in ["Assertion failed", "Precondition failed", "Fatal error"] {
-                    // The message may contain numbers that differ from run to run.
+                    // Use only the assertion's location, because its message may contain numbers that differ from run
+                    // to run.
                     if let range = line.range(of: ": \(mark)") {
                         return "the assertion at \(line[..<range.lowerBound])"
                     }
@@ -33,13 +34,13 @@ struct PlannedRun: Sendable {
             return end
         }
 
-        /// The last lines of the runs that have come to their end.
+        /// The summary line of each run that has completed.
         private var summaries: [Substring] { output.split(separator: "\n").filter { $0.hasPrefix("scenario=") } }
-        /// The output without that of the seeds that have passed.
+        /// The output without the summary lines of the seeds that passed.
         var failureOutput: String {
             output.split(separator: "\n").filter { !$0.contains(" result=ok ") }.joined(separator: "\n")
         }
-        /// How many seeds have passed before one failed.
+        /// The number of seeds that passed.
         var passed: Int { summaries.count { $0.contains(" result=ok ") } }
         /// How long all runs took together, in virtual seconds.
         var virtualSeconds: Int {
@@ -62,7 +63,7 @@ struct PlannedRun: Sendable {
         return arguments
     }
 
-    /// The seed, the commit that is checked out in the current directory, and the command that repeats the run.
+    /// Returns a line with the seed, the git commit of the current directory, and the command that replays the run.
     func replayLine() async -> String {
         let git = try? await Process.output(of: ["git", "describe", "--always", "--dirty"])
         let commit =
@@ -70,7 +71,7 @@ struct PlannedRun: Sendable {
         return "seed \(seed)\(commit); to repeat it: martlet-sim \(arguments.joined(separator: " "))"
     }
 
-    /// Runs it with this program.
+    /// Executes the run in a child process of this binary, with further `options`.
     func run(_ options: [String] = []) async -> Result {
         let program = Bundle.main.executablePath ?? CommandLine.arguments[0]
         do {
@@ -89,7 +90,7 @@ func withWorkers(_ count: Int, _ work: @escaping @Sendable () async -> Void) asy
     await withTaskGroup { group in for _ in 0..<count { group.addTask { await work() } } }
 }
 
-/// Prints a line at once, wherever the output goes.
+/// Prints a line and flushes it, even if the output is a pipe or a file.
 func show(_ line: String) {
     print(line)
     fflush(nil)

@@ -1,8 +1,8 @@
 import Foundation
 
 extension Process {
-    /// Runs a command for at most ten minutes, on a thread of its own.
-    /// - Returns: how it has ended, and its standard output and standard error.
+    /// Runs a command for at most ten minutes, and waits for it on a dedicated thread.
+    /// - Returns: how the command ended, and its combined standard output and standard error.
     static func output(of command: [String]) async throws -> (status: Int32, isSignalled: Bool, text: String) {
         try await withCheckedThrowingContinuation { continuation in
             Thread.detachNewThread {

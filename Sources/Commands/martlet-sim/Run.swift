@@ -4,7 +4,7 @@ import ClusterSimulation
 import Foundation
 import Simulation
 
-/// Which scenarios a command runs.
+/// The `--file` option, which selects between the built-in scenarios and those of a file.
 struct ScenarioOptions: ParsableArguments {
     @Option(help: "A file with scenarios, instead of the built-in ones; see docs/internals/simulation.md.")
     var file: String?
@@ -32,7 +32,7 @@ struct ScenarioOptions: ParsableArguments {
 }
 
 extension DecodingError {
-    /// What is wrong with a file, without Swift's types.
+    /// A description of what is wrong with a scenario file that does not mention Swift's types.
     fileprivate var explanation: String {
         let (context, text): (Context, String) =
             switch self {
@@ -88,7 +88,7 @@ struct Run: AsyncParsableCommand {
     }
 
     private func run(_ planned: PlannedRun, of scenario: Scenario) async throws {
-        // Printed first, because a failed assertion ends the process.
+        // Print the replay command first, because a failed assertion ends the process.
         let replay = quiet ? nil : await planned.replayLine()
         if let replay { show(replay) }
         let seed = planned.seed
@@ -99,7 +99,8 @@ struct Run: AsyncParsableCommand {
         options.recordsEvents = timeline != nil
         options.trace = try trace.map(openTrace).map { file in { file.print($0) } }
         if timeline != nil || history != nil, await planned.run().hasFailed {
-            // A failed assertion ends the process, so the files are written at the last line of the trace, too.
+            // A failed assertion would end the process before the files are written. So find the time of the trace's
+            // last line in a child process, and write the files at that time too.
             let lines = await planned.run(["--trace", "-"]).output.split(separator: "\n")
             if let time = lines.reversed().lazy.compactMap(RunLog.time(of:)).first {
                 options.interim = (time, { do { try writeFiles(of: $0) } catch { Self.exit(withError: error) } })
@@ -135,7 +136,7 @@ struct Run: AsyncParsableCommand {
         if let history { try write(HistoryFile.write(outcome.history), to: history) }
     }
 
-    /// The shortest run found that fails in the same way; the run itself if it passes.
+    /// Returns the shortest run found that fails in the same way as `planned`, or `planned` itself if it passes.
     private func shortest(_ planned: PlannedRun, of scenario: Scenario) async -> PlannedRun {
         let original = await planned.run()
         guard original.hasFailed else { return planned }

@@ -22,7 +22,7 @@ struct Soak: AsyncParsableCommand {
         }
     }
 
-    /// Seeds that one process runs, because its start takes as long as some virtual seconds.
+    /// The number of seeds that one child process runs. Starting a process takes as long as simulating several seconds.
     private static let runsOfProcess = 5
 
     private struct State: Sendable {

@@ -5,7 +5,7 @@ internal import Logging
 internal import MartletPlatformLinux
 internal import MartletServerCore
 
-/// The server's process: settings, log, member, listeners and clean shutdown.
+/// The entry point of the `martlet` binary. It reads the settings, sets up logging, and then runs a member or a proxy.
 @main enum Martlet {
     static func main() async {
         ProcessSetup.apply()
@@ -27,7 +27,7 @@ internal import MartletServerCore
                         isWarning: true, message: "using the data of an earlier image; set --data-dir to its directory",
                         fields: ["data-dir": former]))
             }
-            // Event loops, readers of ranges, and passwords.
+            // The three pools are the event loops, the threads for range reads, and the threads that hash passwords.
             ProcessSetup.requireThreads(pools: 3)
             await serve(configuration, notes)
         case .failure(let refusal):
@@ -43,8 +43,9 @@ internal import MartletServerCore
         }
     }
 
-    /// Earlier images kept the data elsewhere: ours of 24c0f6e in the directory that the present one names in this
-    /// variable, and those of etcd that have no working directory below the root.
+    /// Returns the directory in which an earlier container image kept the data, if the usual relative directory does
+    /// not exist. Martlet's image of commit 24c0f6e used the directory that the current image names in
+    /// `MARTLET_FORMER_DATA_DIR`. etcd's images without a working directory resolved the path against `/`.
     private static func formerDirectory(for configuration: ServerConfiguration) -> String? {
         let usual: String = configuration.resolvedDataDirectory
         guard let former = ProcessInfo.processInfo.environment["MARTLET_FORMER_DATA_DIR"], !usual.hasPrefix("/"),

@@ -6,9 +6,9 @@ internal import MartletPlatformLinux
 package import MartletServerCore
 internal import Platform
 
-/// A member as the whole of a process: signals, the service manager and exit codes.
+/// Runs a member as the whole process. It handles signals, notifies the service manager, and chooses the exit code.
 struct ServerProcess {
-    /// Timeout for open calls during shutdown.
+    /// How long a shutdown waits for open calls to finish.
     private static let drain: Duration = .seconds(5)
 
     let configuration: ServerConfiguration
@@ -24,7 +24,7 @@ struct ServerProcess {
 
     func run() async {
         let (events, continuation): (AsyncStream<Event>, AsyncStream<Event>.Continuation) = AsyncStream.makeStream()
-        // Created before the first thread, so that no signal terminates the process during the start.
+        // Catch signals before the first thread starts, so that no signal terminates the process during startup.
         let signals: TerminationSignals = TerminationSignals { continuation.yield(.signal($0)) }
         let debugSignal: DebugSignal = DebugSignal(threshold, logger: logger)
         defer { withExtendedLifetime(debugSignal) {} }
@@ -51,7 +51,7 @@ struct ServerProcess {
                 announce()
             case .member(.stopping): ServiceManager.notify(.stopping)
             case .member(.failed(let error)):
-                // Without waiting for the shutdown: the disk may hang.
+                // Exit without waiting for a clean shutdown, because the disk may hang.
                 logger.critical("member failed", metadata: ["error": "\(error)"])
                 audit?.close(within: 1)
                 exit(1)
@@ -69,7 +69,7 @@ struct ServerProcess {
                 if let received { signals.endProcess(by: received) }
                 exit(0)
             case .ended(.failure(let error as MemberError)) where error.kind == .removed:
-                // Exit code 0, so that systemd or Kubernetes does not restart the process.
+                // A removed member exits with code 0, so that systemd or Kubernetes does not restart it.
                 logger.error("\(error)")
                 exit(0)
             case .ended(.failure(let error)):
@@ -79,7 +79,8 @@ struct ServerProcess {
         }
     }
 
-    /// All processors and all file descriptors.
+    /// Returns the resources that the member may use, which here are all processors and all file descriptors of the
+    /// process.
     private func allowance() -> MemberServer.Allowance {
         let fileLimit: Int = OpenFileLimit.raise()
         let urls: Int =
@@ -94,7 +95,8 @@ struct ServerProcess {
     }
 
     private func announce() {
-        // Programs that read the log through a terminal expect only JSON.
+        // Print the hint only with the console format: programs that read a JSON log through a terminal expect only
+        // JSON.
         if let note = configuration.firstSteps, configuration.logFormat == "console", OutputFile.errors.isTerminal {
             OutputFile.errors.write(note)
         }
@@ -103,7 +105,8 @@ struct ServerProcess {
 }
 
 extension ServerConfiguration {
-    /// Two lines for an operator at a terminal: the client endpoint and a first command. nil without a TCP address.
+    /// A two-line hint for an operator at a terminal, with the client endpoint and a first command to try. It is nil if
+    /// the member has no TCP client URL.
     package var firstSteps: String? {
         guard let url = listenClientURLs.first(where: { !$0.isUnixSocket }) else { return nil }
         let host = ["0.0.0.0", "::"].contains(url.host) ? "localhost" : url.host

@@ -2,7 +2,7 @@ internal import Dispatch
 internal import Glibc
 internal import Logging
 
-/// `SIGUSR1` toggles debug messages in the log.
+/// Installs a handler for `SIGUSR1` that toggles debug messages in the log.
 struct DebugSignal {
     private let source: any DispatchSourceSignal
 
@@ -22,7 +22,7 @@ struct DebugSignal {
 struct TerminationSignals {
     struct Signal: Sendable {
         var number: Int32
-        /// The name in Go, as in etcd's log.
+        /// The signal's name in Go, which is how etcd's log shows it.
         var name: String
     }
 
@@ -32,7 +32,8 @@ struct TerminationSignals {
 
     private let sources: [any DispatchSourceSignal]
 
-    /// From now on the signals only call `handler`, and writing to a closed socket is an error instead of a signal.
+    /// Installs the handlers. From then on `SIGTERM` and `SIGINT` only call `handler`, and writing to a closed socket
+    /// returns an error instead of raising `SIGPIPE`.
     init(handler: @escaping @Sendable (Signal) -> Void) {
         signal(SIGPIPE, SIG_IGN)
         sources = Self.caught.map { caught in
@@ -45,12 +46,14 @@ struct TerminationSignals {
         }
     }
 
-    /// Process 1 of a container is not terminated by a signal's default action, so it exits.
+    /// Ends the process by raising `signal` with its default action. Process 1 of a container is not terminated that
+    /// way, so it exits with code 0.
     func endProcess(by signal: Signal) -> Never {
         for source in sources { source.cancel() }
         if getpid() != 1 {
             Glibc.signal(signal.number, SIG_DFL)
-            // To this thread: sources are cancelled asynchronously, and may still consume a signal to the process.
+            // Raise the signal on this thread: the dispatch sources are cancelled asynchronously, and could still
+            // consume a signal sent to the process.
             var only: sigset_t = sigset_t()
             sigemptyset(&only)
             sigaddset(&only, signal.number)

@@ -1,7 +1,7 @@
 internal import ArgumentParser
 internal import MartletCommandSupport
 
-/// The flags of all commands.
+/// The flags that every `martletctl` command accepts.
 struct Globals: ParsableArguments {
     @Option(help: "The members' client addresses.") var endpoints: CommaList = CommaList(argument: "127.0.0.1:2379")
     @Option(

@@ -9,7 +9,7 @@ internal import MartletEtcdProto
 internal import MartletPlatformLinux
 internal import NIOCore
 
-/// The command-line client.
+/// The entry point of `martletctl`, the command-line client that has the commands of etcdctl.
 @main struct MartletCtl: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "martletctl", abstract: "A client of Martlet and etcd, with the commands of etcdctl.",
@@ -42,7 +42,7 @@ internal import NIOCore
     static let syntax: Invocation.Syntax = Invocation.Syntax(
         globals: Globals.self, letters: ["w": "write-out", "d": "discovery-srv", "i": "interactive", "l": "listen"])
 
-    /// Beside NIO's two pools: libdispatch's, and one for DNS.
+    /// The number of threads outside NIO's two pools: libdispatch's, and one for DNS.
     private static let singleThreads: Int = 6
 
     static func main() async {
@@ -51,7 +51,7 @@ internal import NIOCore
             try invocation.readEnvironment(ProcessInfo.processInfo.environment, prefix: "ETCDCTL_")
             var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
             if command is BackupCommands.Run {
-                // It runs for months, as a server does.
+                // `backup run` runs for months, so it gets the same process setup as a server.
                 Parallelism.limitArenas()
                 martlet_ignore_stray_signals()
             }
@@ -63,7 +63,7 @@ internal import NIOCore
             } else {
                 try command.run()
             }
-            // Without closing connections, which the kernel does faster.
+            // Exit without closing the connections, because the kernel does that faster.
             Glibc.exit(0)
         } catch let error as ClientError {
             Terminal.fail(CommandFailure(error))
@@ -80,7 +80,8 @@ protocol ClientCommand: ParsableCommand, Sendable {
 }
 
 extension CommandConfiguration {
-    /// - Parameter form: the name, and what follows it.
+    /// Creates a command's configuration from its usage line.
+    /// - Parameter form: the command's words and its operands, such as `lease grant SECONDS`.
     init(_ form: String, _ abstract: String, _ discussion: String = "") {
         let words: [Substring] = form.split(separator: " ")
         let name: Substring = words.last { $0.first?.isLowercase == true } ?? ""
@@ -90,7 +91,7 @@ extension CommandConfiguration {
 }
 
 extension CommandFailure {
-    /// With what to try.
+    /// Wraps a client error, and adds advice on what to try next.
     init(_ error: ClientError, _ code: Code = .failed) {
         switch error.code {
         case .configuration: self.init(.arguments, "\(error)")

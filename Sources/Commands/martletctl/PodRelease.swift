@@ -4,9 +4,10 @@ internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
 
-/// What a pod knows of its Helm release. The chart passes it in variables, which the tools of older images ignore.
+/// Gives a pod access to the state of its Helm release. The chart passes that state in environment variables, which the
+/// tools of older images ignore.
 struct PodRelease {
-    /// The StatefulSet that is to serve, and its size.
+    /// The StatefulSet that the release wants to serve, and its number of replicas.
     struct DesiredState: Equatable {
         let set: String
         let replicas: Int?
@@ -19,12 +20,13 @@ struct PodRelease {
 
     init(of pod: StatefulSetPod) { self.pod = pod }
 
-    /// The release's ConfigMap as files, which the kubelet keeps up to date.
+    /// The directory in which the release's ConfigMap is mounted. The kubelet keeps its files up to date.
     private var directory: String? { variables["MARTLET_RELEASE_DIR"] }
 
     var canReplaceCluster: Bool { directory != nil }
 
-    /// Nil if the files say nothing. Silence neither stops a member nor starts one that was stopped.
+    /// The desired state from the ConfigMap's files, or nil if they name no StatefulSet. A missing value neither stops
+    /// a member nor starts one that was stopped.
     var desired: DesiredState? {
         func word(_ key: String) -> String? {
             guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/\(key)") else {
@@ -37,7 +39,8 @@ struct PodRelease {
 
     func isOwn(_ set: String) -> Bool { pod.name == "\(set)-\(pod.ordinal)" }
 
-    /// Why an empty cluster would take the place of one that has had data. Nil if nothing shows that.
+    /// The reason not to bootstrap an empty cluster: it would take the place of a cluster that has had data. It is nil
+    /// if there is no record of such a cluster.
     var objectionToBootstrap: String? {
         let records: [String] = ["MARTLET_RESTORED_RECORD", "MARTLET_SERVED_RECORD"].compactMap { variables[$0] }
         if !records.isEmpty {
@@ -53,8 +56,9 @@ struct PodRelease {
         }
     }
 
-    /// Waits until the pod's member has a leader, and then records that the release has served. It never gives up.
-    /// - Parameter settings: for the member's metrics.
+    /// Waits until the pod's member has a leader, and then records that the release has served. Failures are retried
+    /// without limit.
+    /// - Parameter settings: the client settings for fetching the member's metrics.
     func recordService(_ settings: EtcdClient.Configuration) async throws {
         guard let record = ServedRecord(variables) else { return }
         while true {
@@ -72,8 +76,8 @@ struct PodRelease {
         }
     }
 
-    /// Refuses a backup in a copy of the release's namespace. Once the original's backup has ended, a restore would
-    /// take the copy's cluster for its successor.
+    /// Throws if this pod runs in a copy of the release's namespace, where it must not write the release's backup. Once
+    /// the original's backup had ended, a restore would take the copy's cluster for its successor.
     static func requireOwnNamespace(toWrite location: String) throws {
         let variables = ProcessInfo.processInfo.environment
         guard let owner = variables["MARTLET_RELEASE_NAMESPACE"], owner != variables["NAMESPACE"] else { return }
@@ -90,14 +94,16 @@ struct PodRelease {
         }
     }
 
-    /// Runs as long as the parent process does, and asks it to stop while the release names another StatefulSet.
+    /// Runs as long as the parent process (the server) does, and sends it `SIGTERM` while the release names another
+    /// StatefulSet.
     func stopWhenReplaced(parent: pid_t) async throws {
         var hasSaid: Bool = false
         while getppid() == parent {
             if let desired, !isOwn(desired.set) {
                 if !hasSaid { Terminal.note("The release runs \(desired.set) now. Stopping this member.") }
                 hasSaid = true
-                // Again and again: a container's first process ignores a signal until it has a handler.
+                // The signal is sent repeatedly, because a container's first process ignores it until it has installed
+                // a handler.
                 kill(parent, SIGTERM)
             }
             try await Task.sleep(for: Self.interval)

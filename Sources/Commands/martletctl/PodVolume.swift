@@ -4,7 +4,7 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// The data directory of a StatefulSet's pod, while no server runs in it.
+/// Inspects and changes the data directory of a StatefulSet's pod, while no server runs in it.
 struct PodVolume {
     private static let longestURL: Int64 = 512
 
@@ -16,14 +16,14 @@ struct PodVolume {
     private var tokenPath: String { directory + "/founding-token" }
     private var ownerPath: String { directory + "/peer-url" }
 
-    /// Nil without data.
+    /// Returns the member and cluster IDs that are stored in the volume, or nil if it has no data.
     func identity() throws -> StoredIdentity? { try StoredIdentity(dataDirectory: directory, on: disk) }
 
     func hasAppliedRemoval(of stored: StoredIdentity) -> Bool {
         stored.hasAppliedRemoval(dataDirectory: directory, on: disk)
     }
 
-    /// Keeps the data of a removed member, in place of earlier ones.
+    /// Moves the data of a removed member to `member.removed`, replacing any data that were moved there before.
     func setAside(_ stored: StoredIdentity) throws {
         let aside: String = directory + "/member.removed"
         if try disk.exists(aside) { try disk.removeTree(aside) }
@@ -32,21 +32,24 @@ struct PodVolume {
         Terminal.note("Member \(String(stored.member, radix: 16)) was removed. Its data are now in \(aside).")
     }
 
-    /// A new token gives new IDs, so that no member of an earlier cluster passes for one of this. It is stored because
-    /// a founder that stops between the creation of its log and the first entry needs the same IDs again.
+    /// Creates and stores a random token for bootstrapping a cluster. A new token gives new IDs, so that no member of
+    /// an earlier cluster passes for a member of this one. The token is stored because a member that stops between the
+    /// creation of its WAL and the first entry needs the same IDs again.
     func makeBootstrapToken() throws -> String {
         let token: String = "\(UInt64.random(in: 0 ... .max))"
         try write(token, to: tokenPath)
         return token
     }
 
-    /// Nil if no cluster was founded here. A server ignores it once its log has an entry, or is another member's.
+    /// Returns the stored bootstrap token, or nil if no cluster was bootstrapped on this volume. A server ignores the
+    /// token once its WAL has an entry, or if the WAL is another member's.
     func bootstrapToken() throws -> String? { try read(tokenPath, limit: 20) }
 
-    /// Refuses the data of another pod's member. A server would join that pod's cluster under the same member ID.
+    /// Throws if the volume holds the data of another pod's member. A server started on such data would join that pod's
+    /// cluster under the same member ID.
     func requireOwner(_ pod: StatefulSetPod, of stored: StoredIdentity) throws {
         var urls = stored.checkpointedPeerURLs(dataDirectory: directory, on: disk)
-        // The log has the newer membership, but takes longer to read.
+        // Fall back to the WAL, which has a newer membership than the backend but takes longer to read.
         if !urls.contains(pod.peerURL), let member = try? Survivor(directory, walDirectory: nil, patience: .zero) {
             urls = member.peerURLs
         }
@@ -61,12 +64,13 @@ struct PodVolume {
             """)
     }
 
-    /// Records the pod's address for copies of the volume whose membership cannot be read.
+    /// Stores the pod's peer URL in the volume, so that the owner of a copy is known even if its membership cannot be
+    /// read.
     func recordOwner(_ pod: StatefulSetPod) {
         do {
             if try read(ownerPath, limit: Self.longestURL) != pod.peerURL { try write(pod.peerURL, to: ownerPath) }
         } catch {
-            // A member must start on a full disk, too.
+            // This is only a warning, because a member must be able to start on a full disk.
             Terminal.note("warning: cannot record the volume's owner: \(error)")
         }
     }

@@ -9,14 +9,14 @@ extension Session {
         return Inspector(try settings, loggingInAt: try start(anonymous))
     }
 
-    /// Refuses other formats before anything is changed.
+    /// Throws unless the output format is one of `formats`. Commands call this before they change anything.
     func requireFormat(_ formats: OutputFormat...) throws {
         guard formats.contains(printer.format) else { throw printer.format.refusal }
     }
 }
 
-/// The value of `--separator`.
+/// Returns the single byte of `--separator`, or throws if the value has another length.
 func separatorByte(_ separator: Bytes) throws -> UInt8 { try separator.bytes.only("--separator must be one byte") }
 
-/// `1 key`, `2 keys`.
+/// Returns a count with its noun in the singular or the plural, such as `1 key` or `2 keys`.
 func counted(_ count: Int, _ noun: String) -> String { "\(count) \(noun)\(count == 1 ? "" : "s")" }

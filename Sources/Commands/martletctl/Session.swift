@@ -6,14 +6,16 @@ internal import MartletPlatformLinux
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// What a command works with: the client that the flags describe, and the printer.
+/// The context in which a `ClientCommand` runs: the global flags, the client that they describe, and the printer for
+/// responses.
 final class Session: Sendable {
     let globals: Globals
     let printer: Printer
     let hasCommandTimeout: Bool
-    /// How many operands stood before `--`.
+    /// The number of operands before `--`, or nil if there is no `--`.
     let terminator: Int?
-    /// Made at the first use: a command checks its arguments, and reads its input, before it asks for a password.
+    /// The settings and the client, which are created on first use, so that a command checks its arguments and reads
+    /// its input before it asks for a password.
     private let made: Mutex<(settings: EtcdClient.Configuration, client: EtcdClient?)?> = Mutex(nil)
 
     init(_ globals: Globals, _ invocation: Invocation) throws {
@@ -41,14 +43,15 @@ final class Session: Sendable {
         }
     }
 
-    /// For commands that examine each member, and report its failure themselves.
+    /// Starts a client for a single endpoint. It logs only errors, because the commands that examine each member report
+    /// failures themselves.
     func client(at endpoint: String) throws -> EtcdClient {
         var settings: EtcdClient.Configuration = try settings
         settings.endpoints = [endpoint]
         return try start(settings, logLevel: .error)
     }
 
-    /// It runs until the process ends.
+    /// Creates and starts a client, which runs until the process ends.
     func start(_ settings: EtcdClient.Configuration, logLevel: Logger.Level = .warning) throws -> EtcdClient {
         var logger: Logger = Logger(label: "martletctl") { StreamLogHandler.standardError(label: $0) }
         logger.logLevel = globals.debug ? .debug : logLevel
@@ -66,7 +69,7 @@ final class Session: Sendable {
         }
     }
 
-    /// Those of the flags, or with `--cluster` those of all members.
+    /// Returns the endpoints from the flags or, if `ofCluster` is set, the client URLs of all members.
     func endpoints(ofCluster: Bool) async throws -> [String] {
         guard ofCluster else { return try settings.endpoints }
         do { return try await client.members().flatMap(\.clientURLs) } catch {
@@ -74,7 +77,8 @@ final class Session: Sendable {
         }
     }
 
-    /// The limits, without endpoints, TLS and user.
+    /// A client configuration with only the timeouts and size limits from the flags, and without endpoints, TLS or
+    /// credentials.
     var limits: EtcdClient.Configuration {
         var settings: EtcdClient.Configuration = EtcdClient.Configuration()
         settings.timeout = globals.commandTimeout.duration
@@ -138,7 +142,8 @@ final class Session: Sendable {
 }
 
 extension String {
-    /// `name:password`. By scalars, as a password may begin with a combining mark.
+    /// The parts of `name:password`. The split works on Unicode scalars, because a password may begin with a combining
+    /// mark, which would merge with the colon.
     var splitAtColon: (String, String?) {
         guard let colon = unicodeScalars.firstIndex(of: ":") else { return (self, nil) }
         return (String(unicodeScalars[..<colon]), String(unicodeScalars[colon...].dropFirst()))

@@ -8,7 +8,7 @@ internal import MartletOperations
 struct Backup: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         abstract: "Restores what `martletctl backup run` has stored, or copies a stopped member.",
-        // Without a subcommand it is the `backup` of etcdutl 3.5.
+        // Without a subcommand, `backup` copies a stopped member, as `etcdutl backup` does in 3.5.
         subcommands: [Restore.self, List.self, CopyMember.self], defaultSubcommand: CopyMember.self)
 
     struct List: ParsableCommand {

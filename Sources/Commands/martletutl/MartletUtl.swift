@@ -27,7 +27,7 @@ internal import MartletCommandSupport
     }
 
     private static func restore(into directory: String, adding flags: [String]) throws {
-        // Of a flag that is given twice, the last counts.
+        // The appended flags override the original ones, because the last occurrence of a flag wins.
         var command = try read(Terminal.words + (flags + ["--data-dir=\(directory)"]).map { Array($0.utf8) })
         try command.run()
     }

@@ -2,7 +2,7 @@ internal import Base
 internal import MartletCommandSupport
 internal import MartletOperations
 
-/// What `recover` says before and after its work.
+/// Formats the output of `recover`: the plan before the recovery, and the result and the next steps after it.
 struct RecoveryReport {
     let survivors: [Survivor]
     let chosen: Survivor
@@ -41,7 +41,8 @@ struct RecoveryReport {
         return lines.joined(separator: "\n")
     }
 
-    /// Nil if the chosen survivor is as far as every damaged log is known to have been.
+    /// A warning that names the entries that the new cluster will lack. It is nil if the chosen survivor has every
+    /// entry that a damaged log is known to have had.
     private var lack: String? {
         let losses: [LogLoss] = survivors.compactMap(\.loss).filter { ($0.last ?? $0.first) > chosen.index }
         return losses.max { $0.last ?? 0 < $1.last ?? 0 }.map {
@@ -105,7 +106,7 @@ struct RecoveryReport {
         return .object(members)
     }
 
-    /// A member that was added has no name until it has started.
+    /// Returns a member's name for printing. A member that was added has no name until it has started.
     private static func label(_ name: String) -> String {
         name.isEmpty ? "a member without a name" : SafeText.shellWord(name)
     }

@@ -3,27 +3,31 @@ internal import MartletBackupRestoring
 internal import MartletCommandSupport
 internal import MartletOperations
 
-/// The job of the Helm chart's deprecated `restores`, which replaces a release's cluster. It may run many times.
+/// Runs a restore as the job for the Helm chart's deprecated `restores` value, which replaces a release's cluster. The
+/// job may run many times. The chart selects this mode with environment variables, so that the same job also restores
+/// with an older image.
 ///
-/// The chart asks for this with variables, so that the same job restores with an older image, too.
 /// 1. Data that a server has started on are never changed.
-/// 2. A restore whose cluster has run is not made a second time: it would bring an old state back as the newest.
+/// 2. A restore whose cluster has run is not made a second time, because it would bring an old state back as the
+///    newest.
 struct RestoreJob {
-    /// With at least this bump, a revision in the source that reaches the new cluster's first is of a restored cluster.
+    /// The smallest revision bump by which a restored cluster can be recognized. With such a bump, any revision in the
+    /// backup that reaches the new cluster's first revision was written by a restored cluster.
     private static let distinguishingBump: UInt64 = 1_000_000_000
 
     private let number: Int
-    /// The source and the target, as the release's values have them.
+    /// The backup to restore and the target state in it, as the release's values give them.
     private let entry: String
-    /// The number of the cluster that the release runs; 0 is the first one. Nil without a release.
+    /// The restore number of the cluster that the release runs, where 0 is the original cluster. It is nil if no
+    /// release is installed.
     private let running: Int?
-    /// The same, or after `helm uninstall` that of the cluster which ran last.
+    /// The restore number of the running cluster or, after `helm uninstall`, of the cluster that ran last.
     private let named: Int?
     /// The number of the last restore that has succeeded in this namespace.
     private let finished: Int
     private let volume: RestoreVolume
 
-    /// Nil outside that job.
+    /// Returns nil unless the environment variables show that this process is the chart's `restores` job.
     init?(_ volume: RestoreVolume, _ variables: [String: String]) throws {
         guard let text = variables["MARTLET_RESTORE_NUMBER"] else { return nil }
         guard let number = Int(text), (1...99).contains(number) else {
@@ -40,12 +44,14 @@ struct RestoreJob {
     private var options: RestoreOptions { volume.options }
     private var advice: String { "To restore anew, give the entry the number \(max(number, finished) + 1)" }
 
-    /// - Parameter restore: runs the command with another data directory.
+    /// Makes the restore unless it has been made before, and throws if it would bring an old state back.
+    /// - Parameter restore: runs the restore command with another data directory.
     func run(_ restore: (_ directory: String) throws -> Void) throws {
         Terminal.note(
             "warning: `restores` is deprecated: a rollback can change which data serve. See docs/operating/chart.md")
         if try volume.hasData() {
-            // An attempt that the release has not taken up may be long ago, and its source may have more by now.
+            // Data that the release has never used are restored again: that attempt may be old, and the backup may be
+            // newer by now.
             guard running != number, try volume.isUnused() else { return try acceptData() }
         } else if running == number {
             return Terminal.note(
@@ -83,11 +89,13 @@ struct RestoreJob {
         Terminal.note("Restore \(number) has been made before. Its data stay as they are, and nothing is restored.")
     }
 
-    /// The history in the source that a cluster from this restore, or from a later one, has written.
+    /// Returns the name of a history in the backup that the cluster of this restore, or of a later one, has written.
+    /// Returns nil if there is none.
     private func successorHistory(of made: StoredIdentity, in staging: String) throws -> String? {
         let source: BackupLocation = try options.keys.location(options.file[0])
         guard options.bumpRevision ?? 0 >= Self.distinguishingBump else {
-            // Here the chart gives a fixed token, so the same state gets the same cluster ID.
+            // Without a large bump the chart passes a fixed cluster token, so restoring the same state gives the same
+            // cluster ID.
             return try BackupListing(of: source, verifying: false).stretches.last { $0.clusterID == made.cluster }?
                 .history
         }

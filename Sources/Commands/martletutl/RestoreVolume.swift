@@ -5,9 +5,10 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// The volume of a cluster's first pod, as a job of the Helm chart fills it. Data that have served are never changed.
+/// The volume of a cluster's first pod, which the Helm chart's restore jobs fill. Data that have served clients are
+/// never changed.
 struct RestoreVolume {
-    /// What the job leaves beside the data that it has made.
+    /// The record that the job stores next to the restored data: the new cluster's ID, and what it was restored from.
     struct RestoreRecord: Codable {
         let cluster: UInt64
         let entry: String
@@ -18,7 +19,7 @@ struct RestoreVolume {
     let directory: String
     private let disk: LinuxDisk = LinuxDisk()
 
-    /// Nil unless the command is a restore with usable flags. The command itself reports wrong ones.
+    /// Returns nil unless the command is a restore with valid flags. The command itself reports invalid ones.
     init?(_ command: any ParsableCommand) {
         guard let options = (command as? Backup.Restore)?.options ?? (command as? Snapshot.Restore)?.options,
             let settings = try? options.settings(impliesMark: command is Backup.Restore)
@@ -32,7 +33,8 @@ struct RestoreVolume {
 
     func hasData() throws -> Bool { try disk.exists(directory + "/member") }
 
-    /// Whether the data are this job's own, and have never had a leader. A recovery gives another cluster ID.
+    /// Returns whether the data were restored by this job and have never had a leader. Data from `recover` do not
+    /// count, because a recovery changes the cluster ID.
     func isUnused() throws -> Bool {
         guard let made = try restoreRecord(), let stored = try StoredIdentity(dataDirectory: directory, on: disk) else {
             return false
@@ -56,7 +58,8 @@ struct RestoreVolume {
         try publish(staging, RestoreRecord(cluster: made.cluster, entry: entry))
     }
 
-    /// Nil for the volume of an older job, or of a pod that has joined.
+    /// Reads the volume's restore record. Returns nil if an older job has filled the volume, or if its pod has joined a
+    /// cluster.
     func restoreRecord() throws -> RestoreRecord? {
         guard try disk.exists(recordPath) else { return nil }
         let data: Data = try Data(contentsOf: URL(filePath: recordPath))
@@ -69,7 +72,8 @@ struct RestoreVolume {
         return record
     }
 
-    /// The receipt comes before the data, so no data of this job are ever without theirs.
+    /// Moves the staged data into place. The record is moved first, so that this job's data never exist without their
+    /// record.
     private func publish(_ staging: String, _ record: RestoreRecord) throws {
         let bytes: [UInt8] = Array(try JSONEncoder().encode(record))
         let file: any DiskFile = try disk.open(staging + "/receipt", .truncate)

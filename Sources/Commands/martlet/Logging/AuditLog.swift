@@ -6,17 +6,20 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// The file of `--audit-log-path`. Event loops add lines to a bounded buffer, and a thread of its own writes them, so
-/// a slow disk delays no call. Lines without room, and those that the disk refuses, are counted in the log itself.
+/// Writes the audit log to the file of `--audit-log-path`. Event loops add lines to a bounded buffer, and a dedicated
+/// thread writes them, so a slow disk delays no call. Lines that do not fit in the buffer or cannot be written are
+/// dropped, and their count is written to the log instead.
 package final class AuditLog: Sendable {
-    /// Bytes of lines that wait, beside those that are being written.
+    /// The default limit on the bytes of buffered lines, not counting the batch that is being written.
     package static let defaultLimit: Int = 16 << 20
-    /// Microseconds between two writes. It also keeps the names of rotated files apart.
+    /// The pause between two writes, in microseconds. It also ensures that rotated files get different timestamps in
+    /// their names.
     private static let pause: UInt32 = 20_000
 
     private struct Buffer {
         var lines: [UInt8] = []
-        /// Lines that followed those above. Once one is dropped all are, so that the count stands in their place.
+        /// The number of lines dropped after `lines`. Once one line is dropped, so are all later ones until the next
+        /// write, so that the count appears exactly where the lines are missing.
         var dropped: Int = 0
         var isClosed: Bool = false
     }
@@ -26,7 +29,7 @@ package final class AuditLog: Sendable {
     private let parker: Parker = Parker()
     private let finished: DispatchSemaphore = DispatchSemaphore(value: 0)
 
-    /// Opens the file for appending, and makes a new one private.
+    /// Opens the file for appending. A new file is readable only by its owner.
     package convenience init(path: String, rotation: LogRotation?, logger: Logger) throws(ValueError) {
         var never: LogRotation = LogRotation()
         never.fileBytes = .max
@@ -37,7 +40,7 @@ package final class AuditLog: Sendable {
         try self.init(logger: logger) { file.append($0) }
     }
 
-    /// - Parameter write: may block; returns how many of the bytes it has written.
+    /// - Parameter write: writes a batch of lines, and returns the number of bytes written. It may block.
     package init(limit: Int = defaultLimit, logger: Logger, write: sending @escaping ([UInt8]) -> Int)
         throws(ValueError)
     {
@@ -47,7 +50,7 @@ package final class AuditLog: Sendable {
         }
     }
 
-    /// Never waits for the disk.
+    /// Adds a line to the buffer, or drops it if the buffer is full. Never waits for the disk.
     package func append(_ line: [UInt8]) {
         let isFirst: Bool = buffer.withLock { buffer in
             let wasEmpty: Bool = buffer.lines.isEmpty && buffer.dropped == 0
@@ -61,7 +64,7 @@ package final class AuditLog: Sendable {
         if isFirst { parker.unpark() }
     }
 
-    /// Waits until the lines are written, but not for a disk that hangs.
+    /// Waits until the buffered lines are written, but at most `seconds`, because the disk may hang.
     package func close(within seconds: Int = 2) {
         buffer.withLock { $0.isClosed = true }
         parker.unpark()
@@ -70,7 +73,8 @@ package final class AuditLog: Sendable {
 
     private func run(_ write: ([UInt8]) -> Int, _ logger: Logger) {
         var batch: Buffer = Buffer()
-        // Lines that the file has refused, and whether it ends in a part of one.
+        // `lost` counts the dropped lines that the log has not reported yet. `isTorn` is whether the file ends in a
+        // partial line.
         var lost = 0
         var isTorn = false
         var isFailing = false

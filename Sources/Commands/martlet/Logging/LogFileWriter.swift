@@ -11,7 +11,7 @@ package final class LogFileWriter: Sendable {
     package static let journalSocket = "/run/systemd/journal/socket"
 
     private let outputs: Mutex<[any LogOutput]>
-    /// nil if callers write themselves.
+    /// The queue that writes the lines on another thread, or nil to write them on the caller's thread.
     let queue: LogQueue?
 
     package init(outputs: [OutputFile]) {
@@ -20,9 +20,9 @@ package final class LogFileWriter: Sendable {
     }
 
     /// - Parameters:
-    ///   - names: `default` and `stderr`, `stdout`, `systemd/journal`, or paths of files, which are appended to.
-    ///   - rotation: for files; nil lets them grow.
-    ///   - journal: the socket of systemd's journal.
+    ///   - names: the outputs: `default` or `stderr`, `stdout`, `systemd/journal`, or paths of files to append to.
+    ///   - rotation: the rotation settings for files, or nil to let the files grow.
+    ///   - journal: the path of the socket of systemd's journal.
     /// - Throws: etcd's error text for an output that cannot be opened.
     package init(
         names: [String], rotation: LogRotation? = nil, journal: String = LogFileWriter.journalSocket,
@@ -37,7 +37,8 @@ package final class LogFileWriter: Sendable {
             case "systemd/journal": opened.append(try JournalOutput(path: journal))
             default:
                 if let rotation {
-                    // As etcd does with rotation alone. A failure shows when the file is opened.
+                    // Like etcd, create the directory only if rotation is on. A failure is reported when the file is
+                    // opened.
                     if let slash = name.lastIndex(of: "/") {
                         try? FileManager.default.createDirectory(
                             atPath: String(name[...slash]), withIntermediateDirectories: true)
@@ -63,7 +64,7 @@ package final class LogFileWriter: Sendable {
     }
 
     static func openForAppending(_ path: String, isPrivate: Bool = false) throws(ValueError) -> OutputFile {
-        // An error shows again below.
+        // Create the file with private permissions first. If that fails, the open below reports the error.
         if isPrivate, case let made = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600), made >= 0 {
             close(made)
         }

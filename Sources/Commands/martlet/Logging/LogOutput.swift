@@ -4,7 +4,7 @@ internal import MartletPlatformLinux
 
 /// A destination of log lines. A log that cannot be written must not stop the member: errors are dropped.
 protocol LogOutput: Sendable {
-    /// - Parameter line: ends with a line feed.
+    /// Writes one log line, which ends with a line feed.
     mutating func write(_ line: [UInt8], level: Logger.Level)
 }
 
@@ -16,7 +16,7 @@ extension OutputFile: LogOutput {
 struct JournalOutput: LogOutput {
     private let sender: DatagramSender
 
-    /// - Parameter path: the journal's socket.
+    /// - Parameter path: the path of the journal's socket.
     init(path: String) throws(ValueError) {
         do {
             sender = try DatagramSender(to: path)
@@ -37,7 +37,7 @@ struct JournalOutput: LogOutput {
         if !sender.send(datagram) { OutputFile.errors.write(line, level: level) }
     }
 
-    /// As in syslog(3).
+    /// Returns the syslog(3) priority of a log level.
     private static func priority(of level: Logger.Level) -> Int {
         switch level {
         case .trace, .debug: 7

@@ -2,17 +2,19 @@ package import Dispatch
 internal import Glibc
 internal import Synchronization
 
-/// Writes log lines on another thread, so that a disk or a pipe that hangs does not stop the member. Its caller waits
-/// for a short time: while the output works, a line is written before whatever follows it, a trap included.
+/// Writes log lines on another thread, so that a disk or a pipe that hangs does not stop the member. The caller still
+/// waits briefly for each line. So while the output works, a line is written before the caller continues, even if the
+/// caller traps next.
 package final class LogQueue: Sendable {
     private struct State {
         var bytes: Int = 0
         var dropped: Int = 0
-        /// A caller has waited in vain; none waits until all lines are written.
+        /// Whether a caller has timed out waiting for its line. No caller then waits until all queued lines are
+        /// written.
         var isStalled: Bool = false
     }
 
-    /// The one of the process. An exit waits up to two seconds for its last lines.
+    /// The queue that the whole process shares. At exit, the process waits up to two seconds for the last lines.
     package static let process: LogQueue = {
         atexit { LogQueue.process.flush(within: .seconds(2)) }
         return LogQueue()
@@ -24,7 +26,7 @@ package final class LogQueue: Sendable {
     private let state: Mutex<State> = Mutex(State())
     private let writer: DispatchQueue = DispatchQueue(label: "log")
 
-    /// - Parameter limit: bytes of lines that may wait; further ones are dropped and counted.
+    /// - Parameter limit: the maximum bytes of queued lines. Further lines are dropped and counted.
     package init(limit: Int = 4 << 20) { self.limit = limit }
 
     package func submit(bytes: Int, _ write: @escaping @Sendable () -> Void) {
@@ -51,7 +53,7 @@ package final class LogQueue: Sendable {
         }
     }
 
-    /// The lines that were dropped, once the output works again; then zero until more are.
+    /// Returns the number of dropped lines and resets it. Returns zero while the output is still stalled.
     package func takeDropped() -> Int { state.withLock { $0.isStalled ? 0 : exchange(&$0.dropped, with: 0) } }
 
     package func flush(within limit: DispatchTimeInterval) {

@@ -14,11 +14,11 @@ package struct LogRotation: Sendable, Equatable {
         var compress: Bool?
     }
 
-    /// Bytes at which a file is replaced by a new one.
+    /// The size in bytes at which the log file is rotated.
     package var fileBytes = 100 << 20
-    /// Days after which an old file is deleted; 0 keeps all.
+    /// The number of days after which a rotated file is deleted; 0 keeps all files.
     package var days = 0
-    /// Old files that are kept; 0 keeps all.
+    /// The number of rotated files to keep; 0 keeps all files.
     package var files = 0
     /// Whether the names of old files contain the local time instead of UTC.
     package var hasLocalTime = false
@@ -27,7 +27,7 @@ package struct LogRotation: Sendable, Equatable {
 
     package init() {}
 
-    /// - Parameter text: a JSON object. Unknown keys have no effect; 0 for `maxsize` is 100 MiB.
+    /// - Parameter text: a JSON object. Unknown keys have no effect, and a `maxsize` of 0 means 100 MiB.
     package init(_ text: String) throws(ValueError) {
         let document: Document
         do {
@@ -52,22 +52,24 @@ package struct LogRotation: Sendable, Equatable {
     }
 }
 
-/// The names of a log's old files: `etcd.log` becomes `etcd-2026-12-22T04-01-53.123.log`, with the suffix `.gz` after
-/// compression.
+/// Names the rotated files of a log, and decides which of them to delete or compress. `etcd.log` becomes
+/// `etcd-2026-12-22T04-01-53.123.log`, with the suffix `.gz` after compression.
 package struct LogBackups: Sendable {
     private static let compressed = ".gz"
 
     private let stem: String
     private let suffix: String
 
-    /// - Parameter name: of the log file, without its directory.
+    /// - Parameter name: the name of the log file, without its directory.
     package init(of name: String) {
         let dot = name.lastIndex(of: ".") ?? name.endIndex
         stem = name[..<dot] + "-"
         suffix = String(name[dot...])
     }
 
-    /// - Parameter milliseconds: since 1970-01-01, plus the time zone's offset if names contain the local time.
+    /// Returns the name for a file that is rotated at the given time.
+    /// - Parameter milliseconds: the time since 1970-01-01, plus the time zone's offset if names contain the local
+    ///   time.
     package func name(at milliseconds: Int64) -> String {
         var text: [UInt8] = []
         RFC3339.append(microseconds: milliseconds * 1000, to: &text)
@@ -76,7 +78,7 @@ package struct LogBackups: Sendable {
         return stem + time + suffix
     }
 
-    /// The time in a name created by ``name(at:)``, with or without `.gz`; nil for other files.
+    /// Returns the time in a name that ``name(at:)`` has created, with or without `.gz`, or nil for any other file.
     package func moment(of name: String) -> Int64? {
         var rest = name[...]
         if rest.hasSuffix(Self.compressed) { rest = rest.dropLast(Self.compressed.count) }
@@ -93,10 +95,10 @@ package struct LogBackups: Sendable {
         return self.name(at: moment) == rest ? moment : nil
     }
 
+    /// Returns the rotated files to delete, and those to compress.
     /// - Parameters:
     ///   - names: the names of all files in the log's directory.
-    ///   - now: in milliseconds, as in ``name(at:)``.
-    /// - Returns: the files to delete and the files to compress.
+    ///   - now: the current time in milliseconds, as in ``name(at:)``.
     package func work(
         on names: [String], _ rotation: LogRotation, now: Int64
     ) -> (expired: [String], uncompressed: [String]) {

@@ -1,7 +1,7 @@
 package import Logging
 internal import Synchronization
 
-/// The lowest level that the process logs. `SIGUSR1` changes it between the configured one and debug.
+/// The lowest level that the process logs. `SIGUSR1` toggles it between the configured level and debug.
 package final class LogThreshold: Sendable {
     private let configured: Logger.Level
     private let isDebugging = Atomic(false)
@@ -10,7 +10,7 @@ package final class LogThreshold: Sendable {
 
     package var level: Logger.Level { isDebugging.load(ordering: .relaxed) ? min(.debug, configured) : configured }
 
-    /// - Returns: the level from now on.
+    /// Switches between the configured level and debug, and returns the new level.
     package func toggleDebugging() -> Logger.Level {
         isDebugging.logicalXor(true, ordering: .relaxed)
         return level

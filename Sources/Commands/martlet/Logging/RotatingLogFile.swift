@@ -8,7 +8,7 @@ internal import Platform
 
 /// A log file that is renamed when it is full. Old files are compressed and deleted on a separate thread.
 struct RotatingLogFile: LogOutput {
-    /// Bytes of an old file that are in memory during compression.
+    /// The number of bytes of a rotated file that are read and compressed at a time.
     private static let partBytes = 1 << 20
 
     private let path: String
@@ -20,7 +20,7 @@ struct RotatingLogFile: LogOutput {
     private var file: OutputFile
     private var bytes: Int
 
-    /// Appends to an existing file.
+    /// Opens the log file, and appends to it if it exists.
     init(_ path: String, _ rotation: LogRotation, isPrivate: Bool = false) throws(ValueError) {
         self.isPrivate = isPrivate
         self.path = path
@@ -33,7 +33,8 @@ struct RotatingLogFile: LogOutput {
 
     mutating func write(_ line: [UInt8], level: Logger.Level) { _ = append(line) }
 
-    /// - Returns: how many of the bytes have reached the file.
+    /// Appends lines to the file, and rotates it first if they do not fit.
+    /// - Returns: the number of bytes that have reached the file.
     mutating func append(_ lines: [UInt8]) -> Int {
         if bytes > 0 && bytes + lines.count > rotation.fileBytes { rotate() }
         let before: Int = file.size
@@ -42,7 +43,8 @@ struct RotatingLogFile: LogOutput {
         return written
     }
 
-    /// If the full file cannot be renamed, continues to write to it, and retries after the same number of bytes.
+    /// Renames the full file and opens a new one. If that fails, writing continues in the old file, and rotation is
+    /// retried after another `fileBytes` bytes.
     private mutating func rotate() {
         bytes = 0
         let old = directory + "/" + backups.name(at: now)
@@ -57,7 +59,7 @@ struct RotatingLogFile: LogOutput {
         path.lastIndex(of: "/").map { path[...$0] + "." } ?? "."
     }
 
-    /// Milliseconds for the names of old files.
+    /// The current time in milliseconds, as it appears in the names of rotated files: UTC or local time.
     private var now: Int64 {
         let milliseconds: Int64 = LinuxClock().unixMilliseconds()
         guard rotation.hasLocalTime else { return milliseconds }

@@ -20,10 +20,10 @@ package struct ZapLogHandler: LogHandler {
     package var metadata: Logger.Metadata = [:]
     private let writer: LogFileWriter
     private let format: Format
-    /// Microseconds since 1970.
+    /// Returns the current time in microseconds since 1970.
     private let now: @Sendable () -> Int64
 
-    /// - Parameter now: microseconds since 1970-01-01 UTC.
+    /// - Parameter now: returns the current time in microseconds since 1970-01-01 UTC.
     package init(
         writer: LogFileWriter, format: Format, threshold: LogThreshold,
         now: @escaping @Sendable () -> Int64 = Self.wallClock
@@ -36,7 +36,8 @@ package struct ZapLogHandler: LogHandler {
 
     package static let wallClock: @Sendable () -> Int64 = { Int64(Date().timeIntervalSince1970 * 1_000_000) }
 
-    /// Of `--log-level`; with `panic` and `fatal` only messages that end the process are logged.
+    /// Returns the level for a value of `--log-level`. With `panic` and `fatal`, only messages that end the process are
+    /// logged.
     package static func level(named name: String) -> Logger.Level {
         switch name {
         case "debug": .debug
@@ -109,7 +110,7 @@ package struct ZapLogHandler: LogHandler {
         append(value, to: &out)
     }
 
-    /// Numbers and booleans are written as such, everything else as text.
+    /// Appends a field's value as JSON. Numbers and booleans keep their type, and other scalars become strings.
     private static func append(_ value: Logger.MetadataValue, to out: inout [UInt8]) {
         switch value {
         case .string(let text):

@@ -2,24 +2,25 @@ package import Base
 internal import MartletPlatformLinux
 internal import Platform
 
-/// The entries of a configuration file in YAML, of which JSON is a part.
+/// Reads the file of `--config-file`, which is YAML or JSON, and turns it into entries for flags.
 package enum ConfigurationFile {
-    /// A setting, or a key that names none; its key is its path as written, joined with dots.
+    /// A key of the file with its value. The key need not name a setting. Nested keys are joined with dots, and keep
+    /// their spelling.
     struct Entry {
         var key: String
         var node: YAMLValue
 
-        /// etcd's keys match in any letter case.
+        /// The flag that the key names, if any. As in etcd, keys match in any letter case.
         var flag: Flag? { FlagTable.flag(fileKey: key.lowercased()) }
 
-        /// The value, and its text for messages; nil if it leaves the default.
-        /// - Parameter origin: key and file, for errors.
+        /// Returns the entry's value for `flag` and its text for messages, or nil if the entry keeps the default.
+        /// - Parameter origin: the key and the file, for error messages.
         /// - Throws: if the value's type does not match the flag's kind.
         func value(for flag: Flag, origin: String) throws(ValueError) -> (value: FlagValue, text: String)? {
             let text: String
             switch (node, flag.kind) {
-            // etcd takes a text for the lists about browsers, and a sequence for the others. It refuses the other form,
-            // so an empty one of these must not pass for the default, which allows more.
+            // etcd takes a string for `cors` and `host-whitelist`, and a sequence for the other allow-lists. It refuses
+            // the other form, so an empty value in that form must not be taken for the default, which allows more.
             case (.scalar(_, ""), .allowList) where flag.concernsBrowsers: return nil
             case (.scalar(_, ""), .allowList):
                 throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
@@ -40,7 +41,7 @@ package enum ConfigurationFile {
             case (.scalar(_, let written), _): text = written
             case (.sequence(let items), .list), (.sequence(let items), .allowList):
                 if items.isEmpty, flag.takesEmptyForDefault { return nil }
-                // An item stays whole: split at a comma, an allowed common name would admit two others.
+                // Items are not split at commas, or one allowed common name with a comma would admit two other names.
                 let texts: [String] = try Self.texts(of: items, origin: origin)
                 return (.list(texts), texts.joined(separator: ","))
             case (.sequence(let items), .gates), (.sequence(let items), .urls), (.sequence(let items), .urlsOrNone),
@@ -62,15 +63,16 @@ package enum ConfigurationFile {
         }
     }
 
-    /// - Parameter path: of the file, for errors.
+    /// Parses the text of a configuration file.
+    /// - Parameter path: the file's path, for error messages.
     static func parse(_ text: String, path: String) throws(ValueError) -> YAMLText {
         do throws(ValueError) { return try YAMLText(parsing: text) } catch {
             throw ValueError("error converting YAML to JSON: \(path): \(error)")
         }
     }
 
-    /// The keys that have a value. Of two entries for one setting the later one wins.
-    /// - Parameter path: of the file, for errors.
+    /// Returns an entry for each key that has a value. If two entries are for the same setting, the later one wins.
+    /// - Parameter path: the file's path, for error messages.
     static func entries(of root: YAMLValue, path: String) throws(ValueError) -> [Entry] {
         if case .scalar(.null, _) = root { return [] }
         guard case .mapping(let pairs) = root else {
@@ -82,8 +84,8 @@ package enum ConfigurationFile {
     private static func entries(
         of pairs: [String: YAMLValue], below prefix: String, path: String
     ) throws(ValueError) -> [Entry] {
-        // etcd reads the spellings of a key in the order of their bytes. It ignores a path that is written with dots,
-        // so that one must not override a section.
+        // etcd reads different spellings of a key in byte order. It ignores a key that is written with dots, so such a
+        // key sorts first here and cannot override a section.
         let sorted: [(key: String, value: YAMLValue)] = pairs.sorted {
             ($0.key.contains(".") ? 0 : 1, $0.key) < ($1.key.contains(".") ? 0 : 1, $1.key)
         }
@@ -95,7 +97,8 @@ package enum ConfigurationFile {
                 found.append(Entry(key: key, node: node))
                 continue
             }
-            // Ignoring it would leave a port without the protection that the section was meant to give.
+            // A section that is not a mapping is an error. Ignoring it would leave a port without the protection that
+            // the section was meant to give.
             guard case .mapping(let inner) = node else {
                 throw ValueError("\"\(key)\" in configuration file \(path) should be a mapping of keys")
             }
@@ -108,7 +111,8 @@ package enum ConfigurationFile {
 extension Flag {
     fileprivate var concernsBrowsers: Bool { name == "cors" || name == "host-whitelist" }
 
-    /// Whether an empty text or list in a file leaves the default, as in etcd. Templates write these for what is unset.
+    /// Whether an empty string or list in a file keeps the default, as in etcd. Templates write such values for unset
+    /// settings.
     fileprivate var takesEmptyForDefault: Bool {
         switch kind {
         case .choice, .gates, .urls, .urlsOrNone: true
@@ -119,10 +123,10 @@ extension Flag {
 }
 
 extension ConfigurationFile {
-    /// Maximum size in bytes, far more than any configuration needs.
+    /// The maximum size of a configuration file in bytes, which is far more than any configuration needs.
     private static let sizeLimit: Int = 1 << 20
 
-    /// The text of the file or pipe at `path`; with etcd's error texts.
+    /// Reads the text of the file or pipe at `path`. The errors have etcd's texts.
     package static func read(_ path: String) throws(ValueError) -> String {
         let bytes: [UInt8]
         do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: sizeLimit + 1) } catch {
@@ -132,7 +136,7 @@ extension ConfigurationFile {
         return try text(of: bytes, path: path)
     }
 
-    /// UTF-8, or UTF-16 behind a byte order mark, which Windows' tools write.
+    /// Decodes the file as UTF-8, or as UTF-16 if it starts with a byte order mark, as files from Windows tools do.
     private static func text(of bytes: [UInt8], path: String) throws(ValueError) -> String {
         let isLittleEndian: Bool = bytes.starts(with: [0xFF, 0xFE])
         var text: String? = String(validating: bytes, as: UTF8.self)

@@ -1,9 +1,9 @@
 package import Base
 package import MartletServerCore
 
-/// Combines flags, environment and configuration file like etcd: a file replaces all other settings; a variable applies
-/// if the flag is not given; setting both flag and variable is refused. Unlike etcd it ignores no protection in
-/// silence: see ``IgnoredProtections``.
+/// Builds the server's configuration from flags, environment variables and a configuration file, by etcd's rules: a
+/// file replaces all other settings, a variable applies if its flag is not given, and setting both a flag and its
+/// variable is an error. Unlike etcd, it never silently ignores a security setting: see ``IgnoredProtections``.
 package struct ConfigurationReader {
     /// A message to log when the logger has been created.
     package struct Note: Sendable, Equatable {
@@ -22,13 +22,14 @@ package struct ConfigurationReader {
 
     private var configuration = ServerConfiguration()
     private var notes: [Note] = []
-    /// What has been set, by the names of the flags.
+    /// The values that have been set explicitly, keyed by the names of their flags.
     private var values: [String: FlagValue] = [:]
 
+    /// Reads and validates all settings, and returns what the process should do.
     /// - Parameters:
-    ///   - arguments: without the program's name.
-    ///   - environment: name and value of each variable.
-    ///   - readFile: the text of a file, or why it cannot be read, as `open <path>: <reason>`.
+    ///   - arguments: the command line without the program's name.
+    ///   - environment: the name and value of each environment variable.
+    ///   - readFile: returns the text of a file, or throws an error of the form `open <path>: <reason>`.
     package static func read(
         arguments: [String], environment: [(name: String, value: String)],
         readFile: (String) throws(ReadError) -> String
@@ -141,7 +142,8 @@ package struct ConfigurationReader {
         }
     }
 
-    /// Refuses the protections in and beside a file that would have no effect. Root's password takes effect beside it.
+    /// Refuses security settings that would have no effect, whether they are in the configuration file or given
+    /// alongside it. The exception is `--initial-root-password-file`, which also takes effect alongside a file.
     private mutating func checkProtections(
         _ keys: [YAMLText.Key], path: String, _ line: ParsedArguments, _ environment: [(name: String, value: String)]
     ) throws(Refusal) {
@@ -164,7 +166,8 @@ package struct ConfigurationReader {
         }
     }
 
-    /// - Returns: all keys that are written in the file.
+    /// Applies the settings of a configuration file.
+    /// - Returns: all keys that are written in the file, including those without effect.
     private mutating func readFile(
         _ path: String, _ readFile: (String) throws(ValueError) -> String
     ) throws(Refusal) -> [YAMLText.Key] {
@@ -173,7 +176,8 @@ package struct ConfigurationReader {
             file = try ConfigurationFile.parse(readFile(path), path: path)
             for entry in try ConfigurationFile.entries(of: file.root, path: path) {
                 guard let flag = entry.flag else {
-                    // etcd ignores them, and its own example file contains keys of removed settings.
+                    // An unknown key only gets a warning: etcd ignores such keys, and its own example file has keys of
+                    // removed settings.
                     note(
                         warning: true, "unrecognized key in the configuration file",
                         ["path": path, "key": entry.key])
@@ -193,7 +197,8 @@ package struct ConfigurationReader {
         return file.keys
     }
 
-    /// - Parameter origin: the setting as written by the operator, for errors.
+    /// Parses `text` as the value of `flag`, and applies it to the configuration.
+    /// - Parameter origin: the setting as written by the operator, for error messages.
     private mutating func store(_ flag: Flag, _ text: String, as origin: String) throws(ValueError) {
         try store(flag, flag.parse(text, origin: origin), written: text, as: origin)
     }

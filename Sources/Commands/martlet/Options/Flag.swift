@@ -1,33 +1,36 @@
 internal import Base
 package import MartletServerCore
 
-/// A flag: its name, kind, description and destination.
+/// The definition of one server flag: its name, the kind of its value, its help text, and where the value is stored.
 package struct Flag: Sendable {
     package enum Support: Sendable {
-        /// Stores the value, which is of the flag's kind.
+        /// The flag takes effect. The closure stores a value of the flag's kind in the configuration.
         case active(@Sendable (inout ServerConfiguration, FlagValue) -> Void)
-        /// Tunes internals that only etcd has: every valid value is accepted, with a warning if it is not the default.
+        /// The flag tunes internals that only etcd has. Every valid value is accepted, with a warning if it is not the
+        /// default.
         case withoutEffect
-        /// Not supported by Martlet; only etcd's default value is accepted.
+        /// Martlet does not support the flag, and accepts only etcd's default value.
         case unsupported
     }
 
     package var name: String
     package var kind: FlagKind
     package var defaultText: String
-    /// The key in a configuration file, joined with dots; empty if files cannot set it.
+    /// The flag's key in a configuration file, with nested keys joined by dots. It is empty if a file cannot set the
+    /// flag.
     package var fileKey: String
     package var summary: String
     package var support: Support
 
-    /// `--snapshot-count` is `ETCD_SNAPSHOT_COUNT`.
+    /// The flag's environment variable, such as `ETCD_SNAPSHOT_COUNT` for `--snapshot-count`.
     package var variable: String { Flag.variable(of: name) }
 
     package static func variable(of name: String) -> String {
         "ETCD_" + name.uppercased().replacing("-", with: "_")
     }
 
-    /// - Parameter origin: the setting as written by the operator, for errors.
+    /// Parses a value of this flag.
+    /// - Parameter origin: the setting as written by the operator, for error messages.
     func parse(_ text: String, origin: String) throws(ValueError) -> FlagValue {
         do throws(ValueError) { return try kind.parse(text) } catch {
             throw ValueError("invalid value \"\(text)\" for \(origin): \(error)")

@@ -39,7 +39,7 @@ extension FlagTable {
         .withoutEffect(.unsigned, "proxy-read-timeout", "0", "Setting of the v2 proxy."),
     ]
 
-    /// A current flag under its former name, which was also its key in a configuration file.
+    /// Returns a copy of a current flag under its former name, which was also its key in a configuration file.
     private static func current(_ name: String, as former: String) -> Flag {
         guard var flag = all.first(where: { $0.name == name }) else { preconditionFailure("no flag --\(name)") }
         flag.name = former

@@ -27,21 +27,21 @@ package enum FlagTable {
     private static let byFileKey = Dictionary(
         uniqueKeysWithValues: (known + fileOnly).filter { !$0.fileKey.isEmpty }.map { ($0.fileKey, $0) })
 
-    /// The keys of a configuration file that hold other keys.
+    /// The keys of a configuration file that are sections with nested keys, such as `client-transport-security`.
     static let fileSections: Set<String> = Set(
         byFileKey.keys.flatMap { key in key.indices.filter { key[$0] == "." }.map { String(key[..<$0]) } })
 
     package static func flag(named name: String) -> Flag? { byName[name] }
     package static func flag(fileKey: String) -> Flag? { byFileKey[fileKey] }
 
-    /// Flags from before 3.0: accepted and ignored, with a warning.
+    /// The flags from before etcd 3.0, which are accepted and ignored with a warning.
     package static let ignored: Set<String> = [
         "cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force", "max-result-buffer",
         "max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot", "v",
         "vv", "test.coverprofile", "test.outputdir",
     ]
 
-    /// The boolean ones among them, which have no value.
+    /// The flags in `ignored` that are boolean, and so take no value.
     package static let ignoredBooleans: Set<String> = ["force", "snapshot", "v", "vv"]
 
     /// etcd 3.7's log messages for deprecated flags.

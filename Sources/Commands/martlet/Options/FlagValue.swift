@@ -9,17 +9,17 @@ package enum FlagKind: Sendable, Equatable {
     case signed
     case duration
     case text
-    /// Comma separated.
+    /// A comma-separated list of strings.
     case list
-    /// Comma separated names of what is allowed. A text without any name is one blank name, as in etcd: an empty list
-    /// would allow everything.
+    /// A comma-separated list of allowed names. As in etcd, a text without any name becomes one blank name, because an
+    /// empty list would allow everything.
     case allowList
-    /// Comma separated; as in etcd an empty text keeps the previous value.
+    /// A comma-separated list of URLs. As in etcd, an empty text keeps the previous value.
     case urls
-    /// Comma separated, or empty.
+    /// A comma-separated list of URLs that may be empty.
     case urlsOrNone
     case choice([String])
-    /// Comma separated `Name=true|false` of known gates.
+    /// A comma-separated list of `Name=true|false` for known feature gates.
     case gates
 
     /// The name of the kind in help and errors.
@@ -77,13 +77,13 @@ package enum FlagKind: Sendable, Equatable {
         }
     }
 
-    /// Parses a text that is empty where nothing is set, as a default is.
+    /// Parses a text in which the empty string means "not set", as it does in a flag's default.
     package func parseOrUnset(_ text: String) throws(ValueError) -> FlagValue {
         self == .allowList && text.isEmpty ? .list([]) : try parse(text)
     }
 }
 
-/// A parsed value; the flag's kind says which one it is.
+/// The parsed value of a flag. The flag's `FlagKind` determines the case.
 package enum FlagValue: Sendable, Equatable {
     case bool(Bool)
     case unsigned(UInt64)

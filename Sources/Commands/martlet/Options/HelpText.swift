@@ -23,7 +23,8 @@ package enum HelpText {
 
         """
 
-    /// All flags with kind, default and description; those without effect are listed at the end.
+    /// The text of `--help`: all flags with their kind, default and description. Flags without effect are listed at the
+    /// end.
     package static var help: String {
         var text = usage
         text += """
@@ -61,9 +62,10 @@ package enum HelpText {
         return text + line + "\n"
     }
 
+    /// Returns the text of `--version`.
     /// - Parameters:
     ///   - swift: the compiler's version, such as `6.3.1`.
-    ///   - platform: such as `linux/amd64`.
+    ///   - platform: the operating system and architecture, such as `linux/amd64`.
     package static func version(swift: String, platform: String) -> String {
         """
         etcd Version: \(Version.api)

@@ -1,12 +1,13 @@
 internal import Base
 
-/// Finds the settings that ask for a protection and would have no effect.
+/// Finds security settings that the operator has written but that would have no effect, so that the server can refuse
+/// to start.
 ///
-/// etcd ignores a key that is misspelt or in the wrong place, the first of two equal keys, and all documents but the
-/// first. Managers rely on that for most keys. For these few it would leave a port open, so the start is refused. A
-/// stray key is harmless if it asks for nothing, or for what is in effect anyway.
+/// etcd ignores a key that is misspelt or in the wrong place, the first of two equal keys, and all YAML documents but
+/// the first. Tools that manage etcd rely on that for most keys. For a security setting it would leave a port
+/// unprotected. A stray key is harmless if it asks for nothing, or for a value that is in effect anyway.
 struct IgnoredProtections {
-    /// The flags without which a member admits more than its operator wants.
+    /// The security flags: if one of them is ignored, the member admits more than its operator wants.
     static let flags: [Flag] = [
         "client-cert-auth", "trusted-ca-file", "client-crl-file", "client-cert-allowed-hostname",
         "peer-client-cert-auth", "peer-trusted-ca-file", "peer-crl-file", "peer-cert-allowed-cn",
@@ -14,11 +15,11 @@ struct IgnoredProtections {
         "cors", "host-whitelist", "auth-token", "initial-root-password-file",
     ].compactMap(FlagTable.flag(named:))
 
-    /// The flags that a name stands for in the section of clients, and in that of peers.
+    /// Maps a normalized key to the flag that it means in the client's security section, and in the peer's.
     private static let namesInSections: [String: (client: String, peer: String)] = [
         "clientcertauth": ("client-cert-auth", "peer-client-cert-auth"),
         "trustedcafile": ("trusted-ca-file", "peer-trusted-ca-file"),
-        // Up to etcd 3.3 this did the work of both.
+        // Up to etcd 3.3, `ca-file` did the work of both `client-cert-auth` and `trusted-ca-file`.
         "cafile": ("trusted-ca-file", "peer-trusted-ca-file"),
         "crlfile": ("client-crl-file", "peer-crl-file"),
         "allowedhostname": ("client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
@@ -29,19 +30,20 @@ struct IgnoredProtections {
     /// The path of the configuration file.
     var path: String
 
-    /// Checks the keys of the file.
+    /// Throws if a key of the configuration file asks for a protection that is not in effect.
     func check(_ keys: [YAMLText.Key]) throws(ValueError) {
         var followsPeers: Bool = false
         for key in keys {
             let names: [String] = key.path.flatMap { $0.split(separator: ".") }.map(Self.letters)
             let section: String? = names.last { $0.contains("transport") }
-            // A template outside the sections counts where it is used.
+            // A key under a YAML anchor outside the security sections is checked where the anchor is used.
             if key.isTemplate, section == nil { continue }
             if let section { followsPeers = section.contains("peer") }
             guard let name = names.last, Self.asksForSomething(key.value) else { continue }
             let written: String = key.path.joined(separator: ".")
             let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
-            // Outside the sections it reads like the clients' flag. It may also have lost its indentation.
+            // Outside the sections, a key reads like the client's flag. It may also belong to the preceding section and
+            // have lost its indentation.
             let sides: [Bool] = section == nil ? [false, followsPeers] : [followsPeers]
             let meant: [Flag] = sides.compactMap { Self.flag(meantBy: name, isAboutPeers: $0) }
             for flag in meant { try check(key.value, of: flag, at: place) }
@@ -53,10 +55,11 @@ struct IgnoredProtections {
         }
     }
 
-    /// Checks a flag or a variable beside the file. The file may give the setting another value.
+    /// Throws if a security flag or variable is given alongside the configuration file, and would be ignored. It is
+    /// accepted if the file also sets that protection, even to another value.
     func check(_ flag: Flag, _ text: String, origin: String) throws(ValueError) {
         if let value = inEffect[flag.name], Self.protects(value, as: flag) { return }
-        // An authority alone makes certificates mandatory.
+        // A trusted CA file alone makes client certificates mandatory, so it stands in for `client-cert-auth`.
         let authority: String = flag.name.replacing("client-cert-auth", with: "trusted-ca-file")
         if case .text(let file)? = inEffect[authority], authority != flag.name, !file.isEmpty { return }
         guard !text.isEmpty, Self.protects(try flag.parse(text, origin: origin), as: flag)
@@ -81,14 +84,15 @@ struct IgnoredProtections {
 
     private static func flag(meantBy name: String, isAboutPeers: Bool) -> Flag? {
         if let meant = namesInSections[name] { return FlagTable.flag(named: isAboutPeers ? meant.peer : meant.client) }
-        // No flag has the clients' list.
+        // The allowed common names of clients have no flag, so look the setting up by its file key.
         if name == "allowedcn" {
             return FlagTable.flag(fileKey: (isAboutPeers ? "peer" : "client") + "-transport-security.allowed-cn")
         }
         if let named = flags.first(where: { letters($0.name[...]) == name || letters($0.variable[...]) == name }) {
             return named
         }
-        // The two that matter most are recognized in other spellings, too.
+        // The two most important settings, the trusted CA file and client certificate auth, are recognized in other
+        // spellings too.
         guard name.contains("trustedca") || name.contains("cert") && name.contains("auth") else { return nil }
         return flag(
             meantBy: name.contains("trustedca") ? "trustedcafile" : "clientcertauth",
@@ -110,11 +114,12 @@ struct IgnoredProtections {
         switch node {
         case .scalar(let kind, let text): kind != .null && kind != .bool(false) && !text.isEmpty && text != "false"
         case .sequence(let items): !items.isEmpty
-        // Its own keys are checked.
+        // The keys inside a mapping are checked separately.
         case .mapping: false
         }
     }
 
-    /// A name without what people get wrong: its case, and the marks between its words.
+    /// Normalizes a name by dropping what people often get wrong: its letter case, and the separators between its
+    /// words.
     private static func letters(_ name: Substring) -> String { name.lowercased().filter(\.isLetter) }
 }

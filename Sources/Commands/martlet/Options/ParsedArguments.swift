@@ -1,7 +1,8 @@
 internal import Base
 
-/// The words of a command line in Go's syntax: `-x` is `--x`; `--x=v` or `--x v`; booleans stand alone or as
-/// `--x=false`; the first word that is no flag, or `--`, ends the flags.
+/// The server's command line, parsed in the syntax of Go's `flag` package. `-x` is the same as `--x`. A value is given
+/// as `--x=v` or `--x v`, and a boolean as `--x` or `--x=false`. The flags end at `--`, or at the first word that is
+/// not a flag.
 package struct ParsedArguments: Sendable, Equatable {
     package struct Setting: Sendable, Equatable {
         package var name: String
@@ -9,16 +10,16 @@ package struct ParsedArguments: Sendable, Equatable {
     }
 
     package var settings: [Setting] = []
-    /// Given flags from before 3.0.
+    /// The names of the given flags that date from before etcd 3.0, and are ignored.
     package var ignored: [String] = []
     package var wantsHelp = false
     package var wantsVersion = false
     package var configFile: String?
-    /// The first word that is no flag.
+    /// The first word that is not a flag, if there is one.
     package var positional: String?
 
-    /// - Parameter arguments: without the program's name.
-    /// - Throws: a refusal with etcd's error text, exit code 2.
+    /// - Parameter arguments: the command line without the program's name.
+    /// - Throws: a `Refusal` with etcd's error text and exit code 2.
     package init(_ arguments: [String]) throws(Refusal) {
         var rest = arguments[...]
         while let word = rest.first {
@@ -101,11 +102,11 @@ package struct ParsedArguments: Sendable, Equatable {
 
 /// Why the process refuses to start, and how it reports that.
 package enum Refusal: Error, Sendable, Equatable {
-    /// The reason and a short usage on standard error, exit code 2.
+    /// The process prints the reason and a short usage to standard error, and exits with code 2.
     case usage(String)
-    /// A log line `failed to verify flags` with the reason, exit code 1.
+    /// The process logs `failed to verify flags` with the reason, and exits with code 1.
     case invalid(String)
-    /// A fatal log line with fields, exit code 1.
+    /// The process logs a fatal message with these fields, and exits with code 1.
     case fatal(String, [String: String])
 
     package var exitCode: Int32 {

@@ -1,17 +1,18 @@
 internal import Base
 internal import CMartletLibYAML
 
-/// A YAML text as libyaml parses it. etcd's parser is a port of that library.
+/// One event from libyaml's parser. etcd's YAML parser is a port of that library.
 enum YAMLEvent {
     case scalar(String, isPlain: Bool, tag: String?, anchor: String?)
     case alias(String)
     case sequence(anchor: String?)
     case mapping(anchor: String?)
-    /// Of the innermost sequence or mapping.
+    /// The end of the innermost sequence or mapping.
     case end
 
-    /// - Returns: each event with its line, counted from 1. Each document is one value.
-    /// - Throws: the line and the cause, but none of the text, which may hold passwords.
+    /// Parses a YAML text into events, in which each document appears as one value.
+    /// - Returns: each event with its line number, counted from 1.
+    /// - Throws: an error with the line number and the cause, but none of the text, which may hold passwords.
     static func parse(_ text: String) throws(ValueError) -> [(event: YAMLEvent, line: Int)] {
         // SAFETY: libyaml keeps pointers to the parser and the input; both live until the parser is deleted.
         let parser: UnsafeMutablePointer<yaml_parser_t> = .allocate(capacity: 1)
@@ -55,7 +56,7 @@ enum YAMLEvent {
     }
 
     private static func problem(_ parser: yaml_parser_t, in text: String) -> ValueError {
-        // The reader, which checks the characters, reports an offset instead of a line.
+        // libyaml's reader, which checks the character encoding, reports a byte offset instead of a line.
         let line: Int =
             parser.error == YAML_READER_ERROR
             ? text.utf8.prefix(parser.problem_offset).count { $0 == UInt8(ascii: "\n") } : parser.problem_mark.line

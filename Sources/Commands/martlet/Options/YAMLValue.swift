@@ -1,37 +1,39 @@
 internal import Base
 internal import FoundationEssentials
 
-/// A YAML document with the meaning that etcd's library gives it: YAML 1.1, without aliases and merge keys.
+/// A YAML value as etcd's library interprets it: by the rules of YAML 1.1, with aliases and merge keys resolved.
 enum YAMLValue {
     enum Scalar: Equatable {
         case null
         case bool(Bool)
-        /// In decimal. A float without a fraction counts, as it does in the JSON that etcd converts to.
+        /// An integer, as decimal text. A float without a fraction is an integer too, as in the JSON to which etcd
+        /// converts the file.
         case integer(String)
         case text
     }
 
-    /// With its text as written.
+    /// A scalar's resolved type, and its text as written.
     case scalar(Scalar, String)
     case sequence([YAMLValue])
     case mapping([String: YAMLValue])
 }
 
-/// What a YAML text means, and all that is written in it.
+/// A parsed YAML file. It has the value that takes effect, and also every key that is written in the file, so that
+/// ignored keys can be found.
 struct YAMLText {
     /// A key as it is written, whether or not it takes effect.
     struct Key {
-        /// The keys of the enclosing mappings, and its own.
+        /// The keys of the enclosing mappings, followed by this key.
         var path: [String]
         var line: Int
         var value: YAMLValue
-        /// Whether it stands below an anchor that is used elsewhere.
+        /// Whether the key is inside an anchor that an alias uses elsewhere.
         var isTemplate: Bool = false
     }
 
-    /// The first document, which alone counts in etcd. An empty one is null.
+    /// The first document, which is the only one that etcd reads. An empty document is null.
     let root: YAMLValue
-    /// Those of all documents. An alias has the keys of its anchor at its own place.
+    /// The keys of all documents. An alias repeats the keys of its anchor at the alias's own path.
     let keys: [Key]
 
     init(parsing text: String) throws(ValueError) {
@@ -42,21 +44,22 @@ struct YAMLText {
     }
 }
 
+/// Builds `YAMLValue`s from libyaml's events. It resolves aliases and merge keys, and records every key that it sees.
 private struct Composer {
-    /// Bounds the recursion; a configuration has four levels.
+    /// The maximum nesting depth, which bounds the recursion. A real configuration has four levels.
     private static let depthLimit: Int = 100
-    /// Bounds the memory, which aliases of aliases multiply.
+    /// The maximum number of keys, which bounds the memory that nested aliases can take.
     private static let keyLimit: Int = 200_000
     private static let standardTag: String = "tag:yaml.org,2002:"
 
     var events: ArraySlice<(event: YAMLEvent, line: Int)>
-    /// Each with the positions of its keys in `keys`, and the length of its own path.
+    /// For each anchor: its value, the positions of its keys in `keys`, and the length of its own path.
     var anchors: [String: (value: YAMLValue, keys: Range<Int>, depth: Int)] = [:]
     var keys: [YAMLText.Key] = []
     /// The keys of the mappings around the next event.
     var path: [String] = []
 
-    /// - Returns: nil at the end of the enclosing sequence or mapping.
+    /// Consumes and returns the next value, or returns nil at the end of the enclosing sequence or mapping.
     mutating func next(depth: Int) throws(ValueError) -> YAMLValue? {
         guard let (event, line) = events.popFirst() else { return nil }
         guard depth < Self.depthLimit else { throw ValueError("line \(line): more than \(Self.depthLimit) levels") }
@@ -91,7 +94,8 @@ private struct Composer {
         }
     }
 
-    /// What is written later wins. In etcd that holds for a merge, too, although YAML prefers the mapping's own keys.
+    /// Consumes the pairs of a mapping. A later pair overrides an earlier one. As in etcd, that also holds for a merge
+    /// (`<<`), although YAML prefers the mapping's own keys.
     private mutating func pairs(depth: Int) throws(ValueError) -> [String: YAMLValue] {
         var pairs: [String: YAMLValue] = [:]
         var merged: [Int] = []
@@ -112,7 +116,7 @@ private struct Composer {
                 continue
             }
             merged += (firstKey..<keys.count).filter { keys[$0].path.count == path.count + 1 }
-            // Of several mappings the first one wins.
+            // If several mappings are merged, the first one wins, so they are applied in reverse.
             let sources: [YAMLValue] = if case .sequence(let items) = value { items.reversed() } else { [value] }
             for source in sources {
                 guard case .mapping(let inner) = source else {
@@ -121,7 +125,7 @@ private struct Composer {
                 pairs.merge(inner) { $1 }
             }
         }
-        // What is merged in is a default. To override that is no slip.
+        // Merged keys are defaults, and overriding one is no mistake. So record the value that is in effect for them.
         for position in merged {
             if let value = keys[position].path.last.flatMap({ pairs[$0] }) { keys[position].value = value }
         }
@@ -152,7 +156,7 @@ private struct Composer {
         guard !text.hasPrefix("_") else { return .text }
         let digits: String = text.filter { $0 != "_" }
         if let number = GoLiteral.integer(digits, as: Int128.self) { return .integer("\(number)") }
-        // Swift also reads hexadecimal floats and names such as "inf".
+        // Check the characters first, because `Double` also parses hexadecimal floats and names such as "inf".
         guard digits.allSatisfy("0123456789+-.eE".contains), let float = Double(digits),
             let number = Int128(exactly: float)
         else { return .text }

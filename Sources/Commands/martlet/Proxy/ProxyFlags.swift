@@ -68,7 +68,7 @@ struct ProxyFlags {
             + rows.map { "  --\($0.name) '\($0.defaultText)'\n      \($0.summary) (\($0.kind.name))\n" }.joined()
     }
 
-    /// - Parameter words: those behind the role.
+    /// - Parameter words: the arguments after `gateway` or `grpc-proxy`.
     init(_ role: Role, _ words: ArraySlice<String>) throws(ValueError) {
         self.role = role
         var words = words
@@ -108,7 +108,7 @@ struct ProxyFlags {
     func text(_ name: String) -> String { if case .text(let text) = values[name] { text } else { "" } }
     func list(_ name: String) -> [String] { if case .list(let list) = values[name] { list } else { [] } }
     func isOn(_ name: String) -> Bool { values[name] == .bool(true) }
-    /// Nil unless it is positive.
+    /// Returns the value of a duration flag, or nil if the value is not positive.
     func duration(_ name: String) -> Duration? {
         if case .duration(let time) = values[name], time > .zero { time } else { nil }
     }
@@ -126,7 +126,8 @@ struct ProxyFlags {
         do { return try ServerURL(text.replacing("://:", with: "://0.0.0.0:")) } catch { throw ValueError("\(error)") }
     }
 
-    /// Those of the SRV records, if there are any; else those of `--endpoints`.
+    /// Returns the members to proxy to: from the SRV records if `--discovery-srv` is set, and otherwise from
+    /// `--endpoints`.
     func targets(isSecure: Bool) throws(ValueError) -> (all: [TCPGateway.Target], areDiscovered: Bool) {
         var found: [TCPGateway.Target] = []
         let domain = text("discovery-srv")

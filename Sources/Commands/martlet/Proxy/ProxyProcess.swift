@@ -13,7 +13,8 @@ internal import NIOCore
 internal import NIOPosix
 internal import Platform
 
-/// A gateway or a proxy as the whole of a process. It keeps nothing, so a signal ends it at once.
+/// Runs a TCP gateway or a gRPC proxy as the whole process. Neither has state to save, so a signal ends the process at
+/// once.
 struct ProxyProcess {
     private let flags: ProxyFlags
     private let logger: Logger
@@ -48,7 +49,8 @@ struct ProxyProcess {
         exit(1)
     }
 
-    /// - Parameter descriptors: that each connection takes.
+    /// Returns the limit on client connections that the process's limit on open files allows.
+    /// - Parameter descriptors: the number of file descriptors that each connection takes.
     private func limit(descriptors: Int) throws -> ConnectionLimit {
         let budget: ConnectionBudget = try ConnectionBudget(
             fileLimit: OpenFileLimit.raise(), openFiles: ProcessStatistics.current().openDescriptors)

@@ -82,7 +82,8 @@ struct BackupCommands: ParsableCommand {
             }
         }
 
-        /// The directory that is written, and where its files go from there.
+        /// Returns the local directory that the backup writes, and the destination that its files are copied to, if
+        /// any.
         private func places(_ place: String, status: BackupStatus) throws -> (String, BackupDestination?) {
             // An unset variable in a script must not turn the encryption off.
             guard encryptTo?.values.isEmpty != true, localDir != "", !place.isEmpty else {
@@ -95,7 +96,7 @@ struct BackupCommands: ParsableCommand {
             }
             let bucket: (any FileStore)? = try IdentityOptions.bucket(at: place) { status.failed($0) }
             guard bucket != nil || !recipients.isEmpty || localDir != nil else {
-                // Its clear files would stand beside the encrypted ones.
+                // Without --encrypt-to, this run would write unencrypted files next to the encrypted ones.
                 guard
                     (try? DirectoryStore(place).list())?.contains(where: { $0.hasSuffix(BackupName.encrypted) }) != true
                 else { throw CommandFailure(.arguments, "\(place) has encrypted files, and --encrypt-to is not set") }

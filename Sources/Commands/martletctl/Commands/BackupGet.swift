@@ -40,7 +40,7 @@ struct BackupGet: ClientCommand {
         }
         if putBack { try session.requireFormat(.simple, .json) }
         let location: BackupLocation = try keys.location(String(decoding: operands[0].bytes, as: UTF8.self))
-        // A signal must not leave the database in TMPDIR.
+        // Turn signals into a cancellation, so that the temporary database is removed from TMPDIR.
         let (point, entries): (BackupRestore.Point, [Mvccpb_KeyValue]) = try await untilSignal {
             var source: BackupRestore = try target.source(at: location)
             source.acceptsOlderUsers = true

@@ -52,7 +52,8 @@ struct BackupPrune: ClientCommand {
         if dryRun { return Terminal.print("Would remove \(files).") }
         if !yes { try await StandardInput.requireConsent("Remove \(files)?") }
         try Terminal.withProgress("removing") { try plan.remove(progress: $0) }
-        // In a directory. One that has somebody else's files stays.
+        // If the location is a directory, remove each history's emptied subdirectory. One that still has other files
+        // stays.
         for old in plan.histories { try? LinuxDisk().remove("\(location.store.name)/\(old.name)") }
         Terminal.print("Removed \(files).")
     }

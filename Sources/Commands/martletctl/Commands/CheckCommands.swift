@@ -26,8 +26,9 @@ struct CheckCommands: ParsableCommand {
 
         fileprivate var writers: Int { get throws { try chosen([50, 200, 500, 1000]) } }
 
-        /// Puts keys under a prefix that has none, calls `measure`, and deletes them, also after a signal.
-        /// - Parameter due: when a put of that number is to begin; nil for no more.
+        /// Puts keys under a prefix that must be empty, calls `measure`, and then deletes the keys, even after a
+        /// signal.
+        /// - Parameter due: returns the start time of the put with the given number, or nil to stop.
         fileprivate func run(
             _ session: Session, under prefix: Bytes, keyBytes: Int, valueBytes: Int,
             due: @escaping @Sendable (Int) -> ContinuousClock.Instant?, measure: () async -> Void = {}
@@ -55,7 +56,8 @@ struct CheckCommands: ParsableCommand {
                                     (0..<8).map { _ in .random(in: 0...255) } + repeatElement(0, count: keyBytes - 8)
                                 let start: ContinuousClock.Instant = .now
                                 do {
-                                    // Not cancelled: it must not land after the keys are deleted.
+                                    // The put runs in its own task so that it is not cancelled. A cancelled put could
+                                    // still be applied after the keys are deleted.
                                     _ = try await Task { try await client.put(ByteString(bytes: key), value) }.value
                                     outcome.change { $0.seconds.append((.now - start) / .seconds(1)) }
                                 } catch {

@@ -10,7 +10,8 @@ internal import SwiftProtobuf
 struct EndpointChoice: ParsableArguments {
     @Flag(help: "All members' client URLs, in place of --endpoints.") var cluster: Bool = false
 
-    /// Asks all at once, so that members that are down cost one timeout together.
+    /// Calls `question` for all endpoints concurrently, so that the members that are down cost only one timeout in
+    /// total.
     fileprivate func ask<Answer: Sendable>(
         _ session: Session, _ question: @escaping @Sendable (_ endpoint: String, EtcdClient) async throws -> Answer
     ) async throws -> [(endpoint: String, answer: Result<Answer, any Error>)] {
@@ -24,7 +25,7 @@ struct EndpointChoice: ParsableArguments {
         return answers
     }
 
-    /// Prints the answers, and fails if one is missing.
+    /// Calls `question` for all endpoints and prints the answers. Throws afterwards if an endpoint has not answered.
     fileprivate func report<Answer: Message>(
         _ name: String, _ session: Session,
         question: @escaping @Sendable (_ endpoint: String, EtcdClient) async throws -> Answer, columns: [String],
@@ -107,7 +108,7 @@ struct EndpointCommands: ParsableCommand {
             do { _ = try await client.get("health") } catch let error as ClientError
                 where error.code == .permissionDenied
             {
-                // The refusal has needed a quorum, too.
+                // A permission error counts as healthy, because the refusal has needed a quorum too.
             } catch {
                 return (.now - start, "\(error)")
             }
@@ -151,8 +152,9 @@ struct EndpointCommands: ParsableCommand {
             }
         }
 
-        /// A member that has not caught up since its start has no status, as in etcd. Scripts wait for the exit code
-        /// before they restart the next member, and agents force a new cluster when a status shows no leader.
+        /// Returns a member's status. As in etcd, this fails for a member that has not caught up since its start.
+        /// Scripts wait for a successful exit code before they restart the next member, and agents force a new cluster
+        /// when a status shows no leader.
         private static func status(
             of endpoint: String, _ client: EtcdClient, _ session: Session
         ) async throws -> Etcdserverpb_StatusResponse {

@@ -11,7 +11,7 @@ struct History: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "history KEY", "Prints the changes of a key since the last compaction, the newest first.",
         "Long values are cut; `get KEY --rev REVISION` and -w json have all of them.")
-    /// Bytes.
+    /// The maximum number of bytes of a value that the table shows.
     private static let shownValue: Int = 80
 
     @OptionGroup(visibility: .hidden) var globals: Globals
@@ -73,7 +73,8 @@ struct UndoRevision: ClientCommand {
             throw CommandFailure(.arguments, "the revision must be a number; `history KEY` shows them")
         }
         let undo: Undo = try await plan(revision, session)
-        // The usual advice, a compaction, would remove the values that are to be put back.
+        // The usual advice for a full store, to compact, would remove the values that are to be put back. So name a
+        // safe revision.
         try await options.carryOut(
             undo, of: revision, title: "Revision \(revision) changed \(counted(undo.steps.count, "key")).",
             question: "Undo revision \(revision)?", whenFull: "compact at \(revision - 1) at most", session)

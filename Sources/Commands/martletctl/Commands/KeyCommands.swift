@@ -50,7 +50,7 @@ struct Get: ClientCommand {
         guard let target = targets[sortBy.uppercased()] else {
             throw CommandFailure(.unsupported, "bad sort target \(sortBy)")
         }
-        // Keys ascend anyway, and a server that is told to sort reads all of them.
+        // Keys are returned in ascending order anyway, and a server that is asked to sort reads the whole range.
         request.sortOrder = target == .key && order == .ascend ? .none : order
         request.sortTarget = target
         for (least, most) in [(minCreateRev, maxCreateRev), (minModRev, maxModRev)] where most > 0 && least > most {

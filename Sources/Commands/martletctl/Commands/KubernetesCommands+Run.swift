@@ -8,10 +8,12 @@ internal import MartletOperations
 
 extension KubernetesCommands {
     struct Run: ClientCommand {
-        /// The member's ID unless it founds a cluster now, and the server's flags for its initial cluster.
+        /// How to start the server: the member's ID, which is nil if it bootstraps a cluster now, and the flags for its
+        /// initial cluster.
         private typealias Start = (id: UInt64?, flags: [String])
 
-        /// How the wait before the server's start ends.
+        /// The result of waiting before the server's start: either the server can start, or the release's desired state
+        /// has changed.
         private enum Turn {
             case start(Start)
             case changed(PodRelease.DesiredState)
@@ -31,9 +33,10 @@ extension KubernetesCommands {
         @Argument(help: .private) var operands: [Bytes] = []
         @Option(help: "The member's data directory.") var dataDir: String
         @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
-        /// Makes this the process beside the server, which has this process ID.
+        /// A hidden option that makes this process the companion of the server with the given process ID. The companion
+        /// promotes the member, and stops the server when the release replaces its cluster.
         @Option(help: .private) var beside: String?
-        /// The member that the process beside the server promotes.
+        /// The ID of the learner that the companion process promotes.
         @Option(help: .private) var promote: String?
 
         func run(_ session: Session) async throws {
@@ -41,7 +44,7 @@ extension KubernetesCommands {
             guard !operands.isEmpty else { throw CommandFailure(.arguments, "the server's command belongs behind --") }
             let release: PodRelease = PodRelease(of: pod)
             if let beside { return try await accompany(beside, pod, release, session) }
-            // Its data would not be found, and its member be removed as lost.
+            // With either setting this command might not find the member's data, and would remove the member as lost.
             for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
                 let isGiven: Bool = operands.contains { word in
                     ["-", "--"].contains { word.bytes.starts(with: ($0 + flag).utf8) }
@@ -69,7 +72,8 @@ extension KubernetesCommands {
                     ? nil : companion.map { Array($0.utf8) } + Terminal.words)
         }
 
-        /// A pod may wait for long: for its release to name it, or for other pods that a smaller release no longer has.
+        /// Waits until the server can start, or until the release's desired state changes. That can take long: the pod
+        /// may wait for the release to name its StatefulSet, or for other pods that a smaller release no longer has.
         private func awaitTurn(_ pod: StatefulSetPod, _ release: PodRelease, _ session: Session) async throws -> Turn {
             let desired: PodRelease.DesiredState? = release.desired
             if let desired, !release.isOwn(desired.set) {
@@ -86,11 +90,12 @@ extension KubernetesCommands {
             }
         }
 
-        /// In this process, because the kubelet delays the restart of a container by up to five minutes.
+        /// Restarts this command with the new desired state. It replaces the process instead of exiting, because the
+        /// kubelet delays the restart of a container by up to five minutes.
         private func beginAgain(for desired: PodRelease.DesiredState) throws -> Never {
             var words: [[UInt8]] = Terminal.words
             if let replicas = desired.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
-                // Of a flag that is given twice, the last counts.
+                // The inserted flag overrides the original one, because the last occurrence of a flag wins.
                 words.insert(Array("--replicas=\(replicas)".utf8), at: end)
             }
             try replaceProcess(by: [Array("/proc/self/exe".utf8)] + words, leaving: nil)
@@ -102,7 +107,7 @@ extension KubernetesCommands {
             guard let parent = pid_t(server), parent > 0 else {
                 throw CommandFailure(.arguments, "--beside takes a process ID")
             }
-            // Its failure must not end this process, which may still have to stop the server.
+            // A failed promotion must not end this process, which may still have to stop the server.
             let promotion: Task<Void, Never> = Task {
                 guard let promote else { return }
                 do { try await awaitVote(hexadecimal(promote, of: "member"), pod, session) } catch {
@@ -120,14 +125,15 @@ extension KubernetesCommands {
             if let stored = try volume.identity() {
                 try volume.requireOwner(pod, of: stored)
                 if stored.isNewClusterOfOne {
-                    // It is a quorum by itself, and so would serve beside a cluster of the other pods.
+                    // A restored cluster of one is a quorum by itself, and would serve alongside any cluster of the
+                    // other pods. So wait until those pods have no data.
                     try await retrying("to start a restored cluster") { () -> Void? in
                         try await Self.requireBlank(others: pod)
                     }
                 }
                 if volume.hasAppliedRemoval(of: stored) {
-                    // The server would exit again and again, which Helm 4 takes for a failed step. The data stay until
-                    // the others serve: were they all blank, these would be the last.
+                    // A removed member's server would exit again and again, which Helm 4 takes for a failed step. Keep
+                    // this volume until another pod has a leader: if the other volumes are empty, it is the only copy.
                     try await retrying("for the cluster that has removed this member") { () -> Void? in
                         if try await session.isRemoved(stored, from: pod) { return () }
                         throw ClientError(
@@ -145,13 +151,15 @@ extension KubernetesCommands {
             return try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, volume, session) }
         }
 
-        /// A shrink removes members before their pods are deleted. One that joined again would take the quorum with it.
+        /// Keeps a removed member from rejoining during a shrink. A shrink removes members before their pods are
+        /// deleted, so the deletion of a pod that had joined again could cost the quorum.
         private func awaitEndOfShrink(_ pod: StatefulSetPod) async throws {
             let kept: Int? = ProcessInfo.processInfo.environment["MARTLET_KEPT_REPLICAS"].flatMap { Int($0) }
             guard pod.ordinal < kept ?? pod.replicas else {
                 throw CommandFailure(.failed, "this pod's member was removed for a smaller cluster")
             }
-            // The hook of chart 0.1.0, which a rollback runs, does not set the variable.
+            // Wait for a possible deletion anyway: a rollback runs the hook of chart 0.1.0, which does not set
+            // MARTLET_KEPT_REPLICAS.
             Terminal.note("This pod's member was removed. Unless the pod is deleted, it joins anew in 30 s.")
             try await Task.sleep(for: .seconds(30))
         }

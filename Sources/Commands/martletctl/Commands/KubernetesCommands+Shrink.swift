@@ -8,17 +8,17 @@ extension KubernetesCommands {
     struct Shrink: ClientCommand {
         private typealias Listing = Result<[Member], ClientError>
 
-        /// When the chart runs the hook.
+        /// The step of a Helm operation at which the chart runs this command as a hook.
         private enum Occasion: String {
             case beforeUpgrade = "before-upgrade"
             case afterUpgrade = "after-upgrade"
             case rollback
 
-            /// How long a cluster has to show a quorum.
+            /// Returns how long the hook waits for the cluster to show a quorum.
             func quorumTimeout(isShrinking: Bool) -> Duration {
                 switch self {
                 case .beforeUpgrade, .rollback: .seconds(isShrinking ? 30 : 5)
-                // The pods may only be starting, on the volumes of a larger cluster.
+                // After an upgrade the pods may still be starting, on the volumes of a larger cluster.
                 case .afterUpgrade: .seconds(90)
                 }
             }
@@ -55,7 +55,8 @@ extension KubernetesCommands {
                     let isDown = evidence == .lost && error.isPassing
                     var needed = size
                     if case .serving(let members) = evidence { needed = max(size, members) }
-                    // A rollback may be the step that ends an outage. It must not begin one.
+                    // Let a rollback proceed if the quorum is already lost, because it may be the step that ends the
+                    // outage. It must not cause one.
                     if needed > pod.replicas, !isDown || occasion == .beforeUpgrade {
                         let cause = isDown ? "without a quorum" : "by this job, although the cluster may serve"
                         throw CommandFailure(
@@ -70,7 +71,7 @@ extension KubernetesCommands {
             }
         }
 
-        /// The members, or the last error once the login is refused or the time is over.
+        /// Lists the members, with retries. Returns the last error if the login is refused or the timeout has passed.
         private static func members(_ client: EtcdClient, within timeout: Duration) async throws -> Listing {
             let end: ContinuousClock.Instant = .now + timeout
             return try await retrying("for the list of members") { () -> Listing? in
@@ -84,7 +85,8 @@ extension KubernetesCommands {
         private static func removeSurplus(of pod: StatefulSetPod, _ client: EtcdClient) async throws {
             try await retrying("to remove members") { () -> Void? in
                 let surplus: [Member] = pod.surplus(among: try await client.members())
-                // The cluster may spare one that is down, but not one that is up.
+                // Try each surplus member in turn: the cluster may allow removing one that is down, but not one that is
+                // up.
                 for member in surplus {
                     do { try await client.removeMember(member.id) } catch  where member != surplus.last { continue }
                     Terminal.note("Removed member \(String(member.id, radix: 16)).")
@@ -94,8 +96,9 @@ extension KubernetesCommands {
             }
         }
 
-        /// For a rollback to a revision of chart 0.2.0, whose pods neither stop when they are replaced nor know that
-        /// the release has had data. After this refusal Helm deletes no StatefulSet that runs.
+        /// Returns the error that stops a rollback from replacing the running cluster. It is needed for rollbacks to
+        /// chart 0.2.0, whose pods neither stop when they are replaced nor know that the release has had data. After
+        /// this error Helm deletes no running StatefulSet.
         private static func refusal(toReplace set: String) -> CommandFailure {
             CommandFailure(
                 .failed,

@@ -39,8 +39,8 @@ struct KubernetesCommands: ParsableCommand {
     }
 }
 
-/// Takes steps until one has a result, and says why it waits. Each step follows from the cluster's members, so a call
-/// whose outcome is unknown does no harm.
+/// Retries `step` until it returns a result, and prints the client errors that it is waiting on. Each step is derived
+/// from the cluster's current members, so a call whose outcome is unknown does no harm.
 func retrying<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
     var last: (text: String, time: ContinuousClock.Instant) = ("", .now)
     while true {
@@ -55,20 +55,20 @@ func retrying<Result>(_ purpose: String, _ step: () async throws -> Result?) asy
 }
 
 extension Session {
-    /// Nil for no pods.
+    /// Returns a client for the pods with these ordinals, or nil if `ordinals` is empty.
     func client(of pod: StatefulSetPod, _ ordinals: [Int]) throws -> EtcdClient? {
         var settings: EtcdClient.Configuration = try settings
         settings.endpoints = ordinals.map { "\(pod.host(of: $0)):2379" }
         return ordinals.isEmpty ? nil : try start(settings)
     }
 
-    /// Whether the other pods prove that the cluster has removed this member. They may need it for a quorum, so only a
-    /// pod that has a leader and does not know the member is waited for.
-    /// - Throws: if that pod is of another cluster. Both would serve behind one service.
+    /// Returns whether the other pods prove that the cluster has removed this member. They may need this member for a
+    /// quorum, so the function waits only for pods that have a leader and do not list the member.
+    /// - Throws: if those pods belong to another cluster, because both clusters would then serve behind one service.
     func isRemoved(_ stored: StoredIdentity, from pod: StatefulSetPod) async throws -> Bool {
         var brief: EtcdClient.Configuration = try settings
         brief.timeout = .seconds(1)
-        // The metrics need neither a login nor a quorum.
+        // Ask through the metrics page, which needs neither a login nor a quorum.
         let questions: [Task<Bool, Never>] = try pod.others.map { ordinal in
             let http: MemberHTTP = try MemberHTTP("\(pod.host(of: ordinal)):2379", brief)
             return Task {

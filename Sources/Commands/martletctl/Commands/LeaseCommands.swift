@@ -6,7 +6,7 @@ internal import MartletCommandSupport
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-// As protobuf, etcdctl prints only the header of these responses.
+// With `-w protobuf`, etcdctl prints only the header of most lease responses, and these commands do the same.
 struct LeaseCommands: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         commandName: "lease", abstract: "Leases, with which keys expire.",

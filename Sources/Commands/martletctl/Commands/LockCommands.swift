@@ -23,7 +23,8 @@ struct Lock: ClientCommand {
         try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
         let client: EtcdClient = try session.client
         let program: [Bytes] = Array(operands.dropFirst())
-        // A signal that ended a script would leave its children at work without the lock.
+        // Signals are ignored while the program runs. Ending a script would leave its child processes running without
+        // the lock.
         let isRunning: Shared<Bool> = Shared(false)
         let ignoresSignals: @Sendable () -> Bool = { isRunning.value }
         let status: Int32 = try await untilSignal(unless: ignoresSignals) {
@@ -75,7 +76,7 @@ struct Elect: ClientCommand {
             do {
                 for try await case let leader? in client.leaders(of: name) {
                     var response: Etcdserverpb_RangeResponse = try await session.read(leader.key)
-                    // As it was, if it has changed again.
+                    // Print the leader's key as it was observed, because it may have changed again before this read.
                     response.count = 0
                     response.kvs = [
                         .with {
@@ -99,7 +100,7 @@ extension Session {
         try await call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key.data }, as: .repeatable)
     }
 
-    /// Prints the key that is held, and waits for the cancellation.
+    /// Prints the key of the lock or the leadership that is held, and then waits until the task is cancelled.
     fileprivate func hold(_ response: Etcdserverpb_RangeResponse) async throws -> Int32 {
         try printer.show(response)
         while (try? await Task.sleep(for: .seconds(3600))) != nil {}

@@ -184,7 +184,8 @@ struct SnapshotCommands: ParsableCommand {
                         Terminal.write(bytes)
                     }
                 }
-                // A write to a pipe that nobody reads cannot be cancelled, and there is no file to remove.
+                // A write to a pipe that is not being read cannot be cancelled, so the timeout ends the whole process.
+                // That is safe because there is no file to remove.
                 if file == nil, session.hasCommandTimeout { endProcess(after: session.limits.timeout + .seconds(1)) }
                 if file == nil { try await receive() } else { try await untilSignal(receive) }
                 try file?.finish() ?? digest.value.verify()

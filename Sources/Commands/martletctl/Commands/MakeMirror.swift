@@ -39,10 +39,11 @@ struct MakeMirror: ClientCommand {
             settings.tls = .init(trustedAuthoritiesFile: destCacert, certificateFile: destCert, keyFile: destKey)
         }
         settings.credentials = try Session.credentials(destUser, destPassword, prompt: "Destination Password: ")
-        // It waits for a destination that is down: a new start would miss the deletions of the meantime.
+        // The client waits for a destination that is down, because a restarted mirror would miss the deletions made in
+        // the meantime.
         let target: EtcdClient = try session.start(settings).withTimeout(.seconds(365 * 24 * 3600))
         do { _ = try await target.withTimeout(settings.timeout).status() } catch let error as ClientError {
-            // Other errors may concern this call alone; the first change shows them if not.
+            // Other errors may be specific to the status call. If they are not, the first write reports them.
             if error.code == .timedOut { Terminal.note("waiting for the destination; check its address: \(error)") }
         }
         let source: EtcdClient = try session.client

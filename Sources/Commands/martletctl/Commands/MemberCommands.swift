@@ -157,7 +157,8 @@ struct MoveLeader: ClientCommand {
         throw CommandFailure(.arguments, "no leader endpoint given at \(try session.settings.endpoints)")
     }
 
-    /// The transfer has succeeded, so an error here only costs the note.
+    /// Prints a note if another voter has a higher leader priority than `target`, and so will take the leadership from
+    /// it. Errors are ignored, because the transfer has already succeeded.
     private func notePriority(over target: UInt64, _ client: EtcdClient, _ settings: EtcdClient.Configuration) async {
         let list: Etcdserverpb_MemberListResponse? = try? await client.call(
             "Cluster/MemberList", Etcdserverpb_MemberListRequest(), as: .local)

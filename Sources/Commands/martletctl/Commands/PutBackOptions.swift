@@ -6,9 +6,11 @@ internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletUsage
 
-/// How `undo` and `backup get --put-back` show their plan, ask, and carry it out.
+/// The options that `undo` and `backup get --put-back` share, and the code with which both show their plan, ask for
+/// confirmation and carry it out.
 struct PutBackOptions: ParsableArguments {
-    /// Keys that the plan lists for each harmless kind of step. It lists all of the other kinds.
+    /// The maximum number of keys that the plan lists for each harmless kind of step. For the other kinds it lists all
+    /// keys.
     private static let shownChanges: Int = 20
 
     @Flag(help: "Restores keys whose lease has ended. They never expire then: use it for no lock.") var withoutLease:
@@ -16,7 +18,8 @@ struct PutBackOptions: ParsableArguments {
     @Flag(help: "Shows the plan, and changes nothing.") var dryRun: Bool = false
     @Flag(help: "Does not ask.") var yes: Bool = false
 
-    /// - Parameter whenFull: what to do about a full store, beside raising its quota.
+    /// Shows the plan, asks for confirmation, applies it and prints the result.
+    /// - Parameter whenFull: the advice to print if the store is full, besides raising its quota.
     func carryOut(
         _ plan: Undo, of revision: Int64, title: String, question: String, whenFull: String, _ session: Session
     ) async throws {

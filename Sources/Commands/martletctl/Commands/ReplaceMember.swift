@@ -16,7 +16,7 @@ extension MemberCommands {
             standby stays a learner. \
             With -w json it prints a line after the addition, and one after the promotion.
             """)
-        /// For the removal and the addition.
+        /// The time limit for removing the old member and adding the new one.
         private static let exchangeTimeout: Duration = .seconds(30)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
@@ -46,7 +46,8 @@ extension MemberCommands {
             let isJSON: Bool = session.printer.format == .json
             if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan, learner: learner)) }
             if !yes { try await StandardInput.requireConsent("Replace the member?") }
-            // The given endpoints may be those of the member that leaves, or of a learner.
+            // Talk to the remaining voters, because the given endpoints may be those of the leaving member or of a
+            // learner.
             let unfit: [String] = (plan.old?.clientURLs ?? []) + plan.others.filter(\.isLearner).flatMap(\.clientURLs)
             settings.endpoints.removeAll { endpoint in
                 unfit.contains { $0 == endpoint || $0.hasSuffix("//" + endpoint) }
@@ -75,14 +76,15 @@ extension MemberCommands {
             }
         }
 
-        /// The new member gets the old one's role, unless a flag says otherwise.
+        /// Returns whether the new member stays a learner. It gets the old member's role, unless a flag says otherwise.
         private func staysLearner(in plan: MemberReplacement) throws -> Bool {
             guard !(learner && promote) else {
                 throw CommandFailure(.arguments, "give --learner or --promote, not both")
             }
             if learner || promote { return learner }
             if let old = plan.old { return old.isLearner }
-            // Nothing records the role of a removed member. One of three or five voters leaves an even number.
+            // Nothing records the role of a removed member. An even number of voters suggests that it was one of three
+            // or five voters.
             guard plan.voters.count.isMultiple(of: 2) else {
                 throw CommandFailure(
                     .failed,

@@ -113,7 +113,7 @@ struct RoleCommands: ParsableCommand {
             try session.printer.confirm(response, response.header, "Role \(request.name) updated")
         }
 
-        /// The command that takes the role's permissions for the same keys.
+        /// The command line that revokes the role's permission for the same keys, to be suggested in an error message.
         private var revocation: String {
             let flags: [String] = keys.prefix ? ["--prefix"] : keys.fromKey ? ["--from-key"] : []
             let words: [String] = (operands.prefix(1) + operands[2...].prefix(2)).map {

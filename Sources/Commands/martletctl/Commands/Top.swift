@@ -50,7 +50,7 @@ struct Top: ClientCommand {
         }
     }
 
-    /// One for each member, or it would count twice.
+    /// Returns the endpoints to query. There must be only one for each member, or its activity would count twice.
     private func endpoints(_ session: Session, overGRPC: Bool) async throws -> [String] {
         if !httpEndpoints.values.isEmpty, !overGRPC { return httpEndpoints.values }
         return cluster
@@ -81,7 +81,7 @@ struct Top: ClientCommand {
     }
 
     private func screen(_ reports: [Report]) -> String {
-        // Members cover different times, so each one's counts are scaled to 100 seconds.
+        // The members' reports cover different periods, so each member's counts are scaled to 100 seconds.
         var sum = Activity()
         var members = 0
         var milliseconds = 0

@@ -29,7 +29,7 @@ struct Txn: ClientCommand {
 
     func run(_ session: Session) async throws {
         try operands.require(0...0, "txn command does not accept argument")
-        // Its password comes first.
+        // Load the settings now, because a password on standard input comes before the transaction.
         _ = try session.settings
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = try lines("compares:").map(Self.condition)
@@ -57,9 +57,10 @@ struct Txn: ClientCommand {
         throw CommandFailure(.invalidInput, "EOF: each of the three parts ends with an empty line; nothing was sent")
     }
 
-    /// Text behind the third part means that an extra empty line has moved requests into the wrong part.
+    /// Throws if text follows the third part of the input. Such text means that an extra empty line has moved requests
+    /// into the wrong part.
     private static func requireEndOfInput() throws {
-        // A program may keep the pipe open while it waits for the result, which etcdctl allows.
+        // Do not wait for EOF: a program may keep the pipe open while it waits for the result, which etcdctl allows.
         guard let text = StandardInput.remainingText(unlessSilentFor: .seconds(1)) else { return }
         throw CommandFailure(
             .invalidInput,
@@ -67,7 +68,7 @@ struct Txn: ClientCommand {
                 + "before it; nothing was sent")
     }
 
-    /// `TARGET("KEY") RELATION "VALUE"`.
+    /// Parses a condition of the form `TARGET("KEY") RELATION "VALUE"`.
     private static func condition(_ line: [UInt8]) throws -> Etcdserverpb_Compare {
         let malformed: CommandFailure = CommandFailure(
             .invalidInput, "malformed comparison: \(GoString.quote(line)); it is written like mod(\"key\") > \"0\"")

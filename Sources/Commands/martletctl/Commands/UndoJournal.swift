@@ -3,15 +3,15 @@ internal import MartletAdministration
 internal import MartletBackupStores
 internal import MartletStreams
 
-/// Remembers which keys this user's undos have deleted. The cluster's history does not tell them from deletions on
-/// purpose, which the undo of an earlier revision must respect.
+/// Records which keys this user's `undo` commands have deleted. The cluster's history cannot tell those deletions from
+/// deliberate ones, which the undo of an earlier revision must respect.
 ///
-/// The file is `martlet/undo-journal` in the user's state directory, with one deletion in each line: its revision, the
-/// key's checksum, and the revision that was undone. If it cannot be read or written, `undo` leaves such a key and
-/// names the flag that restores it, so its errors are no failure.
+/// The file is `martlet/undo-journal` in the user's state directory. Each line has one deletion: its revision, the
+/// key's checksum, and the revision that was undone. Errors in reading or writing the file are ignored, because `undo`
+/// then just leaves such a key alone and names the flag that restores it.
 struct UndoJournal {
     private static let fileName: String = "undo-journal"
-    /// The oldest lines beyond this number are dropped.
+    /// The maximum number of lines in the journal. The oldest lines are dropped first.
     private static let lineLimit: Int = 100_000
 
     private let directory: String? = StateDirectory.ofUser.map { $0 + "/martlet" }

@@ -43,7 +43,8 @@ struct Du: ClientCommand {
 
         It counts keys and their current values, not their history. Martlet adds them up itself; etcd sends them all.
         """)
-    /// For a member to read all values, unless `--command-timeout` is given; plus a second for each `slowBytes`.
+    /// The time that a member gets to read all values, unless `--command-timeout` is given. A second is added for every
+    /// `slowBytesPerSecond` bytes of its database.
     private static let baseTimeout: Duration = .seconds(120)
     private static let slowBytesPerSecond: Int64 = 16 << 20
 
@@ -82,24 +83,26 @@ struct Du: ClientCommand {
         try session.printer.show(nil, json: usage.json, table: table) { $0.bytes += table.columns.utf8 }
     }
 
-    /// Where no member adds up, the keys are read; that also gives the usual errors.
+    /// Asks each endpoint in turn to add up the usage. If none can, reads the keys and adds them up here, which also
+    /// reports the usual errors.
     private func usage(_ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
         let inspector: Inspector = try session.inspector()
         let endpoints: [(endpoint: String, client: EtcdClient)] = try session.client.eachEndpoint
         for (endpoint, client) in endpoints {
             var scaledTimeout: Duration = Self.baseTimeout
-            // A member that is down or paused must not get all that time.
+            // The status call comes first, so that a member that is down or paused is skipped before it gets the long
+            // timeout.
             do {
                 scaledTimeout += .seconds(try await client.status().databaseBytes / Self.slowBytesPerSecond)
             } catch let error as ClientError where error.isPassing {
                 if endpoints.count == 1 { throw error }
                 continue
             } catch {
-                // It answers, though it refuses this user its status.
+                // The member is up, although it refuses to show its status to this user.
             }
             let timeout: Duration = session.hasCommandTimeout ? globals.commandTimeout.duration : scaledTimeout
             do { return try await inspector.usage(query, at: endpoint, within: timeout) } catch {
-                // Reading the keys would load a busy member still more.
+                // Do not fall back to reading the keys, which would load a busy member even more.
                 if (error as? ClientError)?.answer == .tooManyRequests { throw error }
             }
         }

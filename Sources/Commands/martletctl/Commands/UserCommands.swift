@@ -26,7 +26,7 @@ struct AuthCommands: ParsableCommand {
                     "Auth/AuthEnable", Etcdserverpb_AuthEnableRequest(), as: .change)
             }
             do { try await enable() } catch let error as ClientError where error.answer == .rootRoleMissing {
-                // It may exist.
+                // Errors from adding the role are ignored, because the role `root` may already exist.
                 let _: Etcdserverpb_AuthRoleAddResponse? = try? await client.call(
                     "Auth/RoleAdd", Etcdserverpb_AuthRoleAddRequest.with { $0.name = "root" }, as: .change)
                 let _: Etcdserverpb_AuthUserGrantRoleResponse = try await client.call(
@@ -238,7 +238,7 @@ private func newPassword(of name: String, asking: Bool) throws -> String {
     return password
 }
 
-/// The first line of standard input. White space around it does not count, as at the prompt.
+/// Reads a password from the first line of standard input. Surrounding white space is trimmed, as it is at the prompt.
 private func passwordOnInput() throws -> String {
     let line: ArraySlice<UInt8> = (StandardInput.line(mayBeOpen: true) ?? []).trimmingPrefix("\u{FEFF}".utf8)
     guard let password = String(validating: line, as: UTF8.self)?.trimmingWhitespace, !line.contains(0) else {

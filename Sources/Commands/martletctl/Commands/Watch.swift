@@ -55,7 +55,8 @@ struct Watch: ClientCommand {
         return (request, program)
     }
 
-    /// Returns when the server has cancelled the watch.
+    /// Prints the responses of a watch, and runs `program` for each event. Returns when the server has cancelled the
+    /// watch.
     private func follow(_ watch: Subscription, _ program: [Bytes], _ session: Session) async throws {
         do {
             try await watch.forEach { response in

@@ -2,7 +2,8 @@ internal import Base
 internal import MartletCommandSupport
 
 extension StandardInput {
-    /// Asks whether a plan that has been shown is to be carried out. An input that has ended says no.
+    /// Asks the user to confirm the plan that was just shown, and throws unless the answer is yes. The end of the input
+    /// counts as no.
     static func requireConsent(_ question: String) async throws {
         Terminal.note("\(question) Type yes to go on.")
         let answer: String? = await nextLine().map { String(decoding: $0, as: UTF8.self).trimmingWhitespace }

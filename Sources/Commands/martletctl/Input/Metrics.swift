@@ -2,7 +2,8 @@ internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
 
-/// The resident memory of the first endpoint, from its `/metrics`; nil, with a note, if that cannot be read.
+/// Returns the resident memory of the first endpoint, from its `/metrics`. Prints a note and returns nil if the page
+/// cannot be fetched.
 func residentBytes(_ settings: EtcdClient.Configuration) async -> Double? {
     do {
         let page: [UInt8] = try await MemberHTTP(settings.endpoints.first ?? "", settings).get("/metrics").body

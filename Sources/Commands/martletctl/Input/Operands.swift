@@ -2,7 +2,7 @@ internal import FoundationEssentials
 internal import MartletClient
 internal import MartletCommandSupport
 
-// Operands are lists that the commands count, because a wrong number has an exit code of its own.
+// Commands take their operands as an array and check the count themselves, because a wrong count has its own exit code.
 extension Array {
     func require(_ counts: ClosedRange<Int>, _ message: String) throws {
         guard counts.contains(count) else { throw CommandFailure(.arguments, message) }
@@ -32,7 +32,8 @@ func isSerializable(_ consistency: String) throws -> Bool {
     return consistency == "s"
 }
 
-/// The key and the end of a request, from `KEY [END]` and the two flags.
+/// Returns the key and the range end of a request, from the operands `KEY [END]` and the flags `--prefix` and
+/// `--from-key`.
 func bounds(_ operands: ArraySlice<Bytes>, prefix: Bool, fromKey: Bool) throws -> (key: Data, end: Data) {
     guard !(prefix && fromKey) else {
         throw CommandFailure(.arguments, "`--prefix` and `--from-key` cannot be set at the same time, choose one")

@@ -21,7 +21,7 @@ func untilSignal<Result: Sendable>(
     return try await task.value
 }
 
-/// Whatever the other threads wait for.
+/// Ends the process with a timeout error after `time`, even if its other threads are blocked.
 func endProcess(after time: Duration) {
     DispatchQueue(label: "limit").asyncAfter(deadline: .now() + min(time / .seconds(1), 1e9)) {
         Terminal.note("Error: context deadline exceeded")
@@ -29,16 +29,16 @@ func endProcess(after time: Duration) {
     }
 }
 
-/// After ``untilSignal(unless:_:)``, which leaves them ignored.
+/// Restores the default actions of `SIGINT` and `SIGTERM`, which ``untilSignal(unless:_:)`` leaves ignored.
 func restoreSignals() { for number in [SIGINT, SIGTERM] { signal(number, SIG_DFL) } }
 
-/// Runs a program, without a shell and without input. It gets `SIGTERM` when the task is cancelled.
-/// - Returns: its exit code; 255 if a signal has ended it.
+/// Runs a program without a shell and without input. The program gets `SIGTERM` when the task is cancelled.
+/// - Returns: the program's exit code, or 255 if a signal has ended it.
 func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws -> Int32 {
     let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }
         .map { Array("\($0.key)=\($0.value)".utf8) }
     let pid: pid_t = try spawn(words.map(\.bytes), inherited + variables.map { Array("\($0.key)=".utf8) + $0.value })
-    // It keeps its ID until it is reaped below, so the signal reaches no other process.
+    // The child keeps its process ID until it is reaped below, so the signal cannot reach another process.
     await withTaskCancellationHandler {
         await withCheckedContinuation { waiter in
             DispatchQueue(label: "child").async {
@@ -55,28 +55,29 @@ func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws
     return status & 0x7F == 0 ? status >> 8 & 0xFF : 255
 }
 
-/// Starts a program that nobody waits for, and then replaces this process by another one.
+/// Replaces this process with the program in `words`. If `background` is given, that program is first started as a
+/// child that is never waited for.
 func replaceProcess(by words: [[UInt8]], leaving background: [[UInt8]]?) throws -> Never {
-    // The kernel then reaps the child, also for the next program.
+    // With SIGCHLD ignored the kernel reaps the child, even after this process has been replaced.
     signal(SIGCHLD, SIG_IGN)
     if let background {
         _ = try spawn(background, ProcessInfo.processInfo.environment.map { Array("\($0.key)=\($0.value)".utf8) })
     }
-    // The next program would inherit connections, ignored signals and this thread's mask.
+    // The next program must not inherit our connections, our ignored signals or this thread's signal mask.
     for name in (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? [] {
         if let descriptor = Int32(name), descriptor > STDERR_FILENO { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
     }
     restoreSignals()
     var none: sigset_t = sigset_t()
     pthread_sigmask(SIG_SETMASK, &none, nil)
-    // SAFETY: copies that end in a zero, in a list that ends in nil; the process ends either way.
+    // SAFETY: The strings are zero-terminated copies, and the list ends in nil. The process ends either way.
     let list: [UnsafeMutablePointer<CChar>?] = words.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) }
     if let program = list[0] { execvp(program, list + [nil]) }
     throw CommandFailure(.failed, "exec: \(GoString.quote(words[0])): \(String(cString: strerror(errno)))")
 }
 
 private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t {
-    // SAFETY: copies that end in a zero, in lists that end in nil; freed after the call.
+    // SAFETY: The strings are zero-terminated copies in lists that end in nil. They are freed after the call.
     typealias Strings = [UnsafeMutablePointer<CChar>?]
     let lists: [Strings] = [words, environment].map {
         $0.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) } + [nil]
@@ -90,7 +91,7 @@ private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t
         posix_spawnattr_destroy(&attributes)
         posix_spawn_file_actions_destroy(&actions)
     }
-    // Signals that this process ignores, or this thread blocks, would stay so.
+    // Reset the child's signals, or it would inherit those that this process ignores or this thread blocks.
     var all = sigset_t()
     var none = sigset_t()
     sigfillset(&all)

@@ -4,6 +4,7 @@ internal import Glibc
 internal import MartletCommandSupport
 internal import MartletPlatformLinux
 
+/// Reads values, lines and passwords from standard input as raw bytes.
 enum StandardInput {
     static func all() throws -> [UInt8] {
         let failure: CommandFailure = CommandFailure(
@@ -16,8 +17,8 @@ enum StandardInput {
         return bytes
     }
 
-    /// Without its line feed; nil at the end.
-    /// - Parameter mayBeOpen: whether a last line counts that has no line feed, and so may be cut short.
+    /// Reads the next line without its line feed, or returns nil at the end of the input.
+    /// - Parameter mayBeOpen: whether to accept a last line that has no line feed, and so may be cut short.
     static func line(mayBeOpen: Bool = false) -> [UInt8]? {
         guard let stream else { return nil }
         var line: [UInt8] = []
@@ -41,23 +42,23 @@ enum StandardInput {
         return text.isEmpty ? nil : text
     }
 
-    /// Whether the next read returns at once, with a byte or with the end of the input.
+    /// Returns whether a byte or the end of the input becomes readable within `limit`.
     private static func hasInput(within limit: Duration) -> Bool {
-        // The kernel does not know of the bytes in the stream's buffer.
+        // Check the stream's own buffer first, because `poll` cannot see the bytes in it.
         if let stream, stream.pointee._IO_read_ptr != stream.pointee._IO_read_end { return true }
         var descriptor: pollfd = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
         return poll(&descriptor, 1, Int32(limit / .milliseconds(1))) != 0
     }
 
-    /// Like `line()`, without blocking a thread that tasks need.
+    /// Reads the next line like `line()`, but without blocking a thread of Swift's cooperative pool.
     static func nextLine() async -> [UInt8]? {
         await withCheckedContinuation { waiter in
             DispatchQueue(label: "input").async { waiter.resume(returning: line()) }
         }
     }
 
-    /// A terminal does not show it. White space around it does not count, as in etcdctl. The prompt goes to standard
-    /// error: a pipe would swallow it.
+    /// Prompts for a password and reads it, with the terminal's echo turned off. Surrounding white space is trimmed, as
+    /// in etcdctl. The prompt goes to standard error, because a pipe on standard output would swallow it.
     static func password(_ prompt: String) throws -> String {
         var usual: termios = termios()
         let isTerminal: Bool = tcgetattr(STDIN_FILENO, &usual) == 0
@@ -84,7 +85,7 @@ enum StandardInput {
         return String(decoding: line, as: UTF8.self).trimmingWhitespace
     }
 
-    // Nil if it is not open for reading, as under `nohup`.
+    // The C stream for standard input. It is nil if the descriptor is not open for reading, as under `nohup`.
     // SAFETY: the C library locks the stream in each call.
     nonisolated(unsafe) private static let stream: UnsafeMutablePointer<FILE>? = fdopen(STDIN_FILENO, "r")
 }

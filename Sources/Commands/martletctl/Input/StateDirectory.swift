@@ -1,8 +1,9 @@
 internal import FoundationEssentials
 
-/// Where the program keeps files between its runs. Variables with a relative path do not count.
+/// Finds the directory in which `martletctl` keeps files between runs. Environment variables with a relative path are
+/// ignored.
 enum StateDirectory {
-    /// The directory that systemd has made for the service; the first if there are several.
+    /// The state directory that systemd has made for the service, or the first one if there are several.
     static var ofService: String? { path(in: "STATE_DIRECTORY").map { String($0.prefix { $0 != ":" }) } }
 
     /// The directory that all programs of the user share, by the XDG specification.

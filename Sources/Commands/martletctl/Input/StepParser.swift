@@ -10,8 +10,8 @@ struct StepParser {
         ])
     }
 
-    /// The commands of earlier lines without flags, by their first word. The argument parser takes 2 ms for a line, so
-    /// further lines of that kind reuse its result, and replace only the operands.
+    /// The parsed commands of earlier lines without flags, keyed by their first word. The argument parser takes 2 ms
+    /// for a line, so later lines without flags reuse its result and replace only the operands.
     private var plainCommands: [[UInt8]: any ParsableCommand] = [:]
 
     mutating func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {

@@ -2,8 +2,9 @@ internal import Base
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Messages as Go's `encoding/json` writes its generated types, which is not protobuf's own JSON: fields have their
-/// names in the definition, numbers and enums are numbers, and defaults are left out.
+/// Formats messages as Go's `encoding/json` writes its generated types, which is what etcdctl prints. Unlike in
+/// protobuf's own JSON, fields keep their names from the `.proto` file, and integers and enums are numbers. Default
+/// values are left out.
 enum GoJSON {
     private typealias Field = Google_Protobuf_FieldDescriptorProto
 
@@ -11,13 +12,15 @@ enum GoJSON {
         for message in file.messageType { all[".\(file.package).\(message.name)"] = message.field }
     }
 
-    /// - Parameter hasHexIDs: whether the IDs of members and clusters are strings in hexadecimal.
+    /// Converts a message to JSON.
+    /// - Parameter hasHexIDs: whether the IDs of members and clusters are written as hexadecimal strings.
     static func value(of message: some Message, hasHexIDs: Bool = false) throws -> JSON {
         let bytes: [UInt8] = try message.serializedBytes()
         return try object("." + type(of: message).protoMessageName, WireMessage(bytes), hasHexIDs)
     }
 
-    /// The members of a header, which Go's types for leases have as their own.
+    /// Returns an object with the header's fields followed by `others`, because Go's lease response types embed the
+    /// header.
     static func object(_ header: Etcdserverpb_ResponseHeader, _ others: KeyValuePairs<String, JSON>) throws -> JSON {
         .object((try value(of: header).members ?? []) + others.map { JSON.Member($0.key, $0.value) })
     }
@@ -26,7 +29,7 @@ enum GoJSON {
         .object(members.map { JSON.Member($0.key, $0.value) })
     }
 
-    /// Go writes an empty list that was never filled as `null`.
+    /// Returns a JSON array, or `null` if there are no items, as Go writes a slice that was never filled.
     static func list(_ items: [JSON]) -> JSON { items.isEmpty ? .null : .array(items) }
 
     static func number(_ number: some BinaryInteger) -> JSON { .number("\(number)") }
@@ -37,7 +40,7 @@ enum GoJSON {
         return .string(String(decoding: text, as: UTF8.self))
     }
 
-    /// With Go's escapes for HTML.
+    /// Serializes JSON, and escapes the characters that Go escapes for HTML.
     static func text(_ json: JSON) -> String {
         var text: String.UnicodeScalarView = .init()
         for scalar in json.text.unicodeScalars {
@@ -56,7 +59,8 @@ enum GoJSON {
             let values: [JSON] = try values(of: field, in: message, hasHexIDs)
             guard let last = values.last else { continue }
             let member: JSON.Member = JSON.Member(field.name, field.label == .repeated ? .array(values) : last)
-            // The one choice in a response is that of a transaction's step.
+            // The only `oneof` in any response is the result of a transaction's operation, which Go nests under
+            // `Response`.
             members.append(field.hasOneofIndex ? JSON.Member("Response", .object([member])) : member)
         }
         return .object(members)

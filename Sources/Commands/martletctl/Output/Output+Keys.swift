@@ -2,7 +2,7 @@ internal import Base
 internal import FoundationEssentials
 internal import MartletEtcdProto
 
-// The formats `simple` and `fields` of responses with keys.
+// These methods write responses with keys in the output formats `simple` and `fields`.
 extension Output {
     mutating func simple(_ entry: Mvccpb_KeyValue, withKey: Bool = true) {
         for data in (withKey ? [entry.key] : []) + [entry.value] {

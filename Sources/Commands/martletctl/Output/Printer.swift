@@ -4,7 +4,8 @@ internal import MartletCommandSupport
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// A line of output. `Data` in it stays as it is, whatever its bytes.
+/// A line of output that is built by string interpolation. Interpolated `Data` is kept byte for byte, even if it is not
+/// UTF-8.
 struct Line: ExpressibleByStringInterpolation, StringInterpolationProtocol {
     var bytes: [UInt8] = []
 
@@ -18,14 +19,14 @@ struct Line: ExpressibleByStringInterpolation, StringInterpolationProtocol {
     mutating func appendInterpolation(quoted data: Data) { appendLiteral(GoString.quote(data)) }
     mutating func appendInterpolation(quoted text: String) { appendLiteral(GoString.quote(text.utf8)) }
 
-    /// In hexadecimal, sixteen wide.
+    /// Appends an ID in hexadecimal, padded to sixteen characters.
     mutating func appendInterpolation(id: some BinaryInteger, padding: Character = "0") {
         let digits: String = String(id, radix: 16)
         appendLiteral(String(repeating: padding, count: max(0, 16 - digits.count)) + digits)
     }
 }
 
-/// The output for one response, written at once.
+/// Collects the output for one response, so that it can be written all at once.
 struct Output {
     let isHex: Bool
     var bytes: [UInt8] = []
@@ -56,9 +57,11 @@ struct Printer: Sendable {
     let format: OutputFormat
     let isHex: Bool
 
+    /// Prints a response in the selected format, or throws if the response has no form in that format.
     /// - Parameters:
-    ///   - message: nil if there is no such form; the same for the others.
-    ///   - json: if it is not that of the message.
+    ///   - message: the response for the format `protobuf`, or nil if that format is not supported. A nil `table` or
+    ///     `fields` likewise marks its format as not supported.
+    ///   - json: the JSON to print, or nil to derive it from `message`.
     func show(
         _ message: (any Message)?, json: @autoclosure () throws -> JSON? = nil, table: Table? = nil,
         fields: Form? = nil,
@@ -83,8 +86,8 @@ struct Printer: Sendable {
         Terminal.write(output.bytes)
     }
 
-    /// A response that only confirms.
-    /// - Parameter header: nil if the format `fields` is not for it.
+    /// Prints a response that only confirms an action, as `line` in the format `simple`.
+    /// - Parameter header: the header to print in the format `fields`, or nil if that format is not supported.
     func confirm(_ message: any Message, _ header: Etcdserverpb_ResponseHeader?, _ line: Line) throws {
         try show(message, fields: header.map { header in { $0.fields(header) } }) { $0.print(line) }
     }

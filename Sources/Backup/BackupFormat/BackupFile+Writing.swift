@@ -29,7 +29,9 @@ extension BackupFile {
 
         package init(_ path: String, headerBytes: Int, threads: Int32) throws {
             file = try LinuxDisk().open(path, .truncate)
-            (stream, self.headerBytes, size) = (ZstdCompression(threads: threads), headerBytes, Int64(headerBytes))
+            stream = ZstdCompression(threads: threads)
+            self.headerBytes = headerBytes
+            size = Int64(headerBytes)
         }
 
         package func append(_ bytes: [UInt8]) throws { try stream.process(bytes, emit: store) }

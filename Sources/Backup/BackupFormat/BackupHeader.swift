@@ -15,7 +15,10 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package init(
         path: String, reason: String, isMissing: Bool = false, isDenied: Bool = false, isUnavailable: Bool = false
     ) {
-        (self.path, self.reason, self.isMissing, self.isDenied) = (path, reason, isMissing, isDenied)
+        self.path = path
+        self.reason = reason
+        self.isMissing = isMissing
+        self.isDenied = isDenied
         self.isUnavailable = isUnavailable || isDenied
     }
 
@@ -50,7 +53,7 @@ package struct BackupHeader: Equatable, Sendable {
     private static let skippable: [UInt8] = [0x5B, 0x2A, 0x4D, 0x18]
     /// The start of a gzip header: deflate, an extra field, no modification time, Unix.
     private static let gzip: [UInt8] = [0x1F, 0x8B, 8, 4, 0, 0, 0, 0, 0, 3]
-    private static let mark: [UInt8] = Array("MB".utf8)
+    private static let magic: [UInt8] = Array("MB".utf8)
     /// The end of the year 9999, in milliseconds since 1970. File names cannot hold a later time.
     static let timeLimit: Int64 = 253_402_300_800_000
 
@@ -71,12 +74,15 @@ package struct BackupHeader: Equatable, Sendable {
     package init(
         _ kind: BackupName.Kind, history: Int64, from first: Int64, to position: BackupPosition, contentBytes: Int64
     ) {
-        (self.kind, self.history, firstRevision) = (kind, history, first)
-        (self.position, self.contentBytes) = (position, contentBytes)
+        self.kind = kind
+        self.history = history
+        firstRevision = first
+        self.position = position
+        self.contentBytes = contentBytes
     }
 
     package var encoded: [UInt8] {
-        var fields: [UInt8] = Self.mark + [chainBefore == nil ? 2 : Self.version]
+        var fields: [UInt8] = Self.magic + [chainBefore == nil ? 2 : Self.version]
         let users = position.users
         let numbers: [UInt64] = [
             kind.rawValue, UInt64(history), position.clusterID, UInt64(firstRevision), UInt64(position.revision),
@@ -94,8 +100,9 @@ package struct BackupHeader: Equatable, Sendable {
         }
         if kind == .snapshot {
             // One padding field cannot fill every gap, because its length prefix takes one byte or two.
-            while case let room = Self.snapshotBytes - 12 - fields.count, room > 0 {
-                Wire.appendBytesField(15, [UInt8](repeating: 0, count: (room > 120 ? 100 : room) - 2), to: &fields)
+            while case let remaining = Self.snapshotBytes - 12 - fields.count, remaining > 0 {
+                Wire.appendBytesField(
+                    15, [UInt8](repeating: 0, count: (remaining > 120 ? 100 : remaining) - 2), to: &fields)
             }
         } else if !position.checksums.isEmpty {
             Wire.appendBytesField(11, position.checksums.flatMap(\.bigEndianBytes), to: &fields)
@@ -111,8 +118,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// - Throws: `MalformedBytes`.
     static func length(of start: [UInt8]) throws -> Int {
         guard start.count >= leastBytes else { throw MalformedBytes.cutShort }
-        if start.starts(with: gzip), start[12..<14] == mark[...] { return 16 + (Int(start[14]) | Int(start[15]) << 8) }
-        guard start.starts(with: skippable), start[6..<10] == [0, 0] + mark else {
+        if start.starts(with: gzip), start[12..<14] == magic[...] { return 16 + (Int(start[14]) | Int(start[15]) << 8) }
+        guard start.starts(with: skippable), start[6..<10] == [0, 0] + magic else {
             throw MalformedBytes("it does not begin as a file of a backup does")
         }
         return 8 + (Int(start[4]) | Int(start[5]) << 8)
@@ -123,8 +130,9 @@ package struct BackupHeader: Equatable, Sendable {
         func damage(_ reason: String) -> BackupDamage { BackupDamage(path: path, reason: reason) }
         let end: Int
         do { end = try Self.length(of: bytes) - 4 } catch { throw damage("\(error)") }
-        let (place, versions): (Int, ClosedRange<UInt8>) =
-            bytes.starts(with: Self.gzip) ? (16, 1...1) : (10, 2...Self.version)
+        let isGzip = bytes.starts(with: Self.gzip)
+        let place = isGzip ? 16 : 10
+        let versions: ClosedRange<UInt8> = isGzip ? 1...1 : 2...Self.version
         guard end > place, end + 4 <= bytes.count else { throw damage("its header is cut short") }
         guard CRC32C.checksum(Array(bytes[..<end])) == UInt32(bigEndianBytes: bytes[end..<end + 4]) else {
             throw damage("the checksum of its header differs")
@@ -140,17 +148,23 @@ package struct BackupHeader: Equatable, Sendable {
 
     private static func decode(_ message: WireMessage, version: UInt8) throws -> BackupHeader? {
         var position: BackupPosition = BackupPosition()
-        (position.clusterID, position.revision) = (try message.unsigned(3), try message.signed(5))
-        (position.time, position.raftIndex) = (try message.signed(6), try message.unsigned(8))
-        (position.runTime, position.lacksLeasesAt) = (try message.signed(12), try message.signed(14))
-        (position.steps, position.chain) = (Int(clamping: try message.unsigned(13)), try message.unsigned(17))
+        position.clusterID = try message.unsigned(3)
+        position.revision = try message.signed(5)
+        position.time = try message.signed(6)
+        position.raftIndex = try message.unsigned(8)
+        position.runTime = try message.signed(12)
+        position.lacksLeasesAt = try message.signed(14)
+        position.steps = Int(clamping: try message.unsigned(13))
+        position.chain = try message.unsigned(17)
         position.recipients = UInt32(truncatingIfNeeded: try message.unsigned(19))
         position.users = UsersVersion(revision: try message.unsigned(9), isEnabled: try message.bool(10))
         let later = try (21...24).map { Int64(clamping: try message.unsigned($0)) }
-        (position.outageTime, position.outageRevision) = (later[0], later[1])
+        position.outageTime = later[0]
+        position.outageRevision = later[1]
         position.origin = BackupOrigin(history: later[2], revision: later[3], raftIndex: try message.unsigned(25))
         position.usersCheck = UsersCheck(rawValue: try message.unsigned(26)) ?? .unsupported
-        (position.predecessor, position.isJudged) = (try message.unsigned(27), try message.bool(29))
+        position.predecessor = try message.unsigned(27)
+        position.isJudged = try message.bool(29)
         position.usersChecksum = UsersChecksum(rawValue: try message.unsigned(28))
         let rivals = try (30...31).map { Int64(clamping: try message.unsigned($0)) }
         position.rivals = rivals[0]...max(rivals[0], rivals[1])

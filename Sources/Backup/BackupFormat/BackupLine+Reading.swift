@@ -34,7 +34,8 @@ extension BackupLine {
     /// - Throws: `BackupDamage`, also if a change file is missing.
     package mutating func forEachFile(after revision: Int64, take: (BackupFile) throws -> Bool) throws {
         let end: Int64 = lastRevision
-        var (reached, rest): (Int64, ArraySlice<BackupName>) = (revision, changes(after: revision)[...])
+        var reached = revision
+        var rest = changes(after: revision)[...]
         var previous: BackupPosition?
         while reached < end {
             guard let name = rest.popFirst() else { throw gap(after: reached) }
@@ -50,7 +51,8 @@ extension BackupLine {
                 throw file.damage("it does not continue the file before it")
             }
             guard try take(file) else { return }
-            (reached, previous) = (name.revision, file.header.position)
+            reached = name.revision
+            previous = file.header.position
         }
     }
 
@@ -70,7 +72,8 @@ extension BackupLine {
             let file: BackupFile = try open(chain[index])
             var position: BackupPosition = file.header.position
             if position.revision == revision { return position }
-            (position.chain, position.checksums) = (file.header.chainBefore ?? 0, [])
+            position.chain = file.header.chainBefore ?? 0
+            position.checksums = []
             if index > 0, chain[index - 1].revision + 1 == chain[index].firstRevision {
                 position.checksums = try open(chain[index - 1]).header.position.checksums
             }

@@ -5,7 +5,10 @@ extension BackupLine {
         package let time: Int64
         package let period: Int
 
-        package init(time: Int64, period: Int) { (self.time, self.period) = (time, period) }
+        package init(time: Int64, period: Int) {
+            self.time = time
+            self.period = period
+        }
     }
 
     private func period(of file: BackupName) -> Int {
@@ -66,8 +69,10 @@ extension BackupLine {
             return (lastRevision, endTime, moment.time <= confirmedTime, nil)
         }
         let known = [snapshots, isLinked ? chain : []].compactMap { $0.last { had($0, at: moment) } }
-        var (revision, time) = (known.map(\.revision).max() ?? 0, known.map(\.time).max() ?? moment.time)
-        var (line, isCertain) = (self, true)
+        var revision = known.map(\.revision).max() ?? 0
+        var time = known.map(\.time).max() ?? moment.time
+        var line = self
+        var isCertain = true
         do {
             try line.forEachFile(after: revision) { file in
                 var last = (revision, time)

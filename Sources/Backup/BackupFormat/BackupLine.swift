@@ -62,7 +62,7 @@ package struct BackupLine: Sendable {
         for (start, found) in histories {
             let files: [BackupName] = Array(found.keys)
             func line(_ parts: Parts) -> BackupLine { BackupLine(start, parts, found, at: location) }
-            lines += try LinkedFiles(files).lines { try isPart(line(Parts(chain: [$1])), $0) }.map(line)
+            lines += try LinkedFiles(files).timelines { try isPart(line(Parts(chain: [$1])), $0) }.map(line)
             let older: [BackupName] = files.filter { $0.link == nil }
             if !older.isEmpty { lines.append(line(unlinked(older))) }
         }
@@ -79,7 +79,10 @@ package struct BackupLine: Sendable {
     private typealias Parts = LinkedFiles.Parts
 
     private init(_ start: Int64, _ parts: Parts, _ paths: [BackupName: [String]], at location: BackupLocation) {
-        (self.start, self.location, self.paths, chain) = (start, location, paths, parts.chain)
+        self.start = start
+        self.location = location
+        self.paths = paths
+        chain = parts.chain
         name = BackupName.history(start)
         snapshots = parts.others.filter { $0.kind == .snapshot }.sorted { $0.precedes($1) }
         superseded = parts.others.filter { $0.kind == .changes }
@@ -154,7 +157,8 @@ package struct BackupLine: Sendable {
                 let others = old.snapshots + old.superseded + line.snapshots + line.superseded
                 line = BackupLine(
                     old.start, Parts(chain: old.chain + line.chain, others: others), old.paths, at: old.location)
-                (line.heartbeats, line.afterLostMarks) = (old.heartbeats, old.afterLostMarks + [first])
+                line.heartbeats = old.heartbeats
+                line.afterLostMarks = old.afterLostMarks + [first]
                 line.lacksClockStep = old.lacksClockStep || next.position.steps != end.steps
                 line.orphanedHeartbeats = old.orphanedHeartbeats
                 joined.remove(at: index)
@@ -167,7 +171,8 @@ package struct BackupLine: Sendable {
 
     /// The change files after `revision`, up to the first gap.
     package func changes(after revision: Int64) -> [BackupName] {
-        var (found, reached): ([BackupName], Int64) = ([], revision)
+        var found: [BackupName] = []
+        var reached = revision
         for file in chain where file.holds(reached + 1) {
             found.append(file)
             reached = file.revision

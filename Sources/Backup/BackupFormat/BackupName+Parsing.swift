@@ -18,18 +18,36 @@ extension BackupName {
             link = ChainLink(before: before, after: after)
             words.removeLast(2)
         }
-        let (kind, steps, revisions, times): (Kind, Word?, ArraySlice<Word>, ArraySlice<Word>)
+        let kind: Kind
+        let steps: Word?
+        let revisions: ArraySlice<Word>
+        let times: ArraySlice<Word>
         switch (String(decoding: words[0], as: UTF8.self), words.count) {
         case ("changes", link == nil ? 3 : 4):
-            (kind, steps, revisions, times) = (.changes, nil, words[1...2], words[3...])
-        case ("mark", 3) where link != nil: (kind, steps, revisions, times) = (.mark, nil, words[1...1], words[2...])
+            kind = .changes
+            steps = nil
+            revisions = words[1...2]
+            times = words[3...]
+        case ("mark", 3) where link != nil:
+            kind = .mark
+            steps = nil
+            revisions = words[1...1]
+            times = words[2...]
         case ("snapshot", 3...4):
-            (kind, steps, revisions, times) = (.snapshot, words[3...].first, words[1...1], words[2...2])
-        case ("step", 5): (kind, steps, revisions, times) = (.step, words[1], words[2...2], words[3...])
+            kind = .snapshot
+            steps = words[3...].first
+            revisions = words[1...1]
+            times = words[2...2]
+        case ("step", 5):
+            kind = .step
+            steps = words[1]
+            revisions = words[2...2]
+            times = words[3...]
         default: return nil
         }
         let range = revisions.compactMap { Self.number($0, width: 12, below: RowKey.mainLimit) }
-        let (clock, ending) = (times.compactMap(Self.time), String(decoding: bytes[stem.endIndex...], as: UTF8.self))
+        let clock = times.compactMap(Self.time)
+        let ending = String(decoding: bytes[stem.endIndex...], as: UTF8.self)
         guard range.count == revisions.count, let last = range.last, range[0] <= last, clock.count == times.count,
             let number = steps.map({ Self.number($0, width: 1, below: 1 << 31) }) ?? 0,
             (kind == .snapshot ? Self.snapshotEndings : Self.endings).contains(ending)
@@ -83,7 +101,9 @@ extension BackupName {
             let clock = digits(word.dropLast().suffix(9)).map(Int64.init)
         else { return nil }
         let date: CivilDate = CivilDate(year: day / 10_000, month: day / 100 % 100, day: day % 100)
-        let (hour, minute, milliseconds) = (clock / 10_000_000, clock / 100_000 % 100, clock % 100_000)
+        let hour = clock / 10_000_000
+        let minute = clock / 100_000 % 100
+        let milliseconds = clock % 100_000
         guard date.year >= 1970, (1...12).contains(date.month), CivilDate(daysSince1970: date.daysSince1970) == date,
             hour < 24, minute < 60, milliseconds < 60_000
         else { return nil }

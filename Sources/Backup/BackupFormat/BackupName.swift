@@ -20,7 +20,10 @@ package struct ChainLink: Hashable, Sendable {
     package let before: UInt64
     package let after: UInt64
 
-    package init(before: UInt64, after: UInt64) { (self.before, self.after) = (before, after) }
+    package init(before: UInt64, after: UInt64) {
+        self.before = before
+        self.after = after
+    }
 
     /// Adds numbers to a chain checksum. Each round is SplitMix64's, a bijection, so different chains stay different.
     package static func extend(_ chain: UInt64, by numbers: UInt64...) -> UInt64 {
@@ -65,7 +68,9 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
         _ kind: Kind, _ revisions: ClosedRange<Int64>, time: Int64, steps: Int = 0, steppedFrom: Int64 = 0,
         link: ChainLink?
     ) {
-        (self.kind, self.link, revision) = (kind, link, revisions.upperBound)
+        self.kind = kind
+        self.link = link
+        revision = revisions.upperBound
         firstRevision = kind == .changes ? revisions.lowerBound : revisions.upperBound
         self.time = kind == .changes && link == nil ? 0 : time
         self.steps = kind == .snapshot || kind == .step ? steps : 0
@@ -91,7 +96,8 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     }
 
     private var stem: String {
-        let (last, at): (String, String) = (Self.padded(revision), Self.text(time: time))
+        let last = Self.padded(revision)
+        let at = Self.text(time: time)
         let chain: String = link.map { "-\(Hexadecimal.padded($0.before))-\(Hexadecimal.padded($0.after))" } ?? ""
         switch kind {
         case .snapshot: return "snapshot-\(last)-\(at)\(steps > 0 ? "-\(steps)" : "")\(chain).db"

@@ -7,7 +7,9 @@ package struct BackupOrigin: Equatable, Sendable {
     package let raftIndex: UInt64
 
     package init(history: Int64 = 0, revision: Int64 = 0, raftIndex: UInt64 = 0) {
-        (self.history, self.revision, self.raftIndex) = (history, revision, raftIndex)
+        self.history = history
+        self.revision = revision
+        self.raftIndex = raftIndex
     }
 
     var fields: [UInt64] { [UInt64(history), UInt64(revision), raftIndex] }
@@ -109,7 +111,9 @@ package struct BackupPosition: Equatable, Sendable {
 
     /// - Parameter time: when the backup received the revision.
     package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
-        (self.revision, self.time, beforeMarks) = (revision, time, 0)
+        self.revision = revision
+        self.time = time
+        beforeMarks = 0
         if checksums.count >= ChangeBatch.overlap { checksums.removeFirst() }
         checksums.append(checksum)
         chain = ChainLink.extend(chain, by: UInt64(revision), UInt64(time), UInt64(checksum))

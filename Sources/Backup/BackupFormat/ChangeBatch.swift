@@ -57,7 +57,9 @@ package struct ChangeBatch: Sendable {
     private var marked: [UInt8] = []
 
     package init(after position: BackupPosition) {
-        (firstRevision, chainBefore, beforeMarks) = (position.revision + 1, position.chain, position.beforeMarks)
+        firstRevision = position.revision + 1
+        chainBefore = position.chain
+        beforeMarks = position.beforeMarks
         self.position = position
     }
 
@@ -69,14 +71,18 @@ package struct ChangeBatch: Sendable {
     ) {
         self.init(after: position)
         self.position.beforeMarks = position.changesChain
-        (kind, self.position.time, marked) = (.mark, time, state?.encoded ?? [])
+        kind = .mark
+        self.position.time = time
+        marked = state?.encoded ?? []
         self.position.chain = ChainLink.extend(chainBefore, bySnapshotEnding: snapshot.tail, of: snapshot.time)
     }
 
     package init(stepFrom from: Int64, to: Int64, after position: BackupPosition) {
         self.init(after: position)
         self.position.beforeMarks = position.changesChain
-        (kind, steppedFrom, self.position.time) = (.step, from, to)
+        kind = .step
+        steppedFrom = from
+        self.position.time = to
         self.position.steps += 1
         self.position.chain = ChainLink.extend(chainBefore, by: UInt64(from), UInt64(to))
     }
@@ -85,7 +91,8 @@ package struct ChangeBatch: Sendable {
         var header: BackupHeader = BackupHeader(
             kind, history: history, from: min(firstRevision, position.revision), to: position,
             contentBytes: Int64(contentBytes))
-        (header.chainBefore, header.steppedFrom) = (chainBefore, steppedFrom)
+        header.chainBefore = chainBefore
+        header.steppedFrom = steppedFrom
         header.changesBefore = kind == .changes ? beforeMarks : position.beforeMarks
         return header
     }
@@ -98,7 +105,8 @@ package struct ChangeBatch: Sendable {
         precondition(changes.revision == position.revision + 1, "a gap before revision \(changes.revision)")
         position.advance(to: changes.revision, checksum: changes.checksum, at: time)
         leases.formUnion(changes.leases)
-        let (revision, time): (UInt64, UInt64) = (UInt64(position.revision), UInt64(position.time))
+        let revision = UInt64(position.revision)
+        let time = UInt64(position.time)
         let size: Int =
             Wire.varintFieldSize(RevisionChanges.Field.revision, revision)
             + Wire.varintFieldSize(RevisionChanges.Field.time, time) + changes.rows.count

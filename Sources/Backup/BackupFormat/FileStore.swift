@@ -27,7 +27,7 @@ package protocol StoreFailure: Error {
 /// A store to restore from, with the keys that decrypt its files.
 package struct BackupLocation: Sendable {
     /// The newest leftovers of merges in a history, up to this number, are checked for forks; see `LinkedFiles`.
-    private static let newestOffshoots: Int = 32
+    private static let checkedPartialCopies: Int = 32
 
     package let store: any FileStore
     package let identities: [AgeIdentity]
@@ -35,7 +35,8 @@ package struct BackupLocation: Sendable {
     package var skipsEncrypted: Bool = false
 
     package init(_ store: any FileStore, identities: [AgeIdentity] = []) {
-        (self.store, self.identities) = (store, identities)
+        self.store = store
+        self.identities = identities
     }
 
     /// Lists the store, and returns its timelines, sorted by history and last revision.
@@ -45,7 +46,7 @@ package struct BackupLocation: Sendable {
             var counts: [Int64: Int] = [:]
             return try BackupLine.all(paths, at: self) { merged, last in
                 counts[merged.start, default: 0] += 1
-                guard counts[merged.start, default: 0] <= Self.newestOffshoots || matters(merged.chain[0]) else {
+                guard counts[merged.start, default: 0] <= Self.checkedPartialCopies || matters(merged.chain[0]) else {
                     return true
                 }
                 return try merged.position(at: last.revision)?.chain == last.link?.after

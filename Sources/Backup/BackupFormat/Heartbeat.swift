@@ -4,7 +4,8 @@ package import MartletStreams
 /// name, so a listing shows them without a decryption key. Format: docs/formats/backup.md.
 package struct Heartbeat: Sendable {
     /// Milliseconds between two heartbeats, and without one until a backup no longer counts as running.
-    package static let (interval, timeout): (Int64, Int64) = (10_000, 30_000)
+    package static let interval: Int64 = 10_000
+    package static let timeout: Int64 = 30_000
 
     package let history: Int64
     package var time: Int64
@@ -22,7 +23,10 @@ package struct Heartbeat: Sendable {
     package var base: UInt64 = 0
 
     package init(history: Int64, at position: BackupPosition, time: Int64) {
-        (self.history, self.position, self.time, stored) = (history, position, time, position.revision)
+        self.history = history
+        self.position = position
+        self.time = time
+        stored = position.revision
     }
 
     package init?(path: String) {
@@ -32,9 +36,15 @@ package struct Heartbeat: Sendable {
         // A number that could overflow a sum is capped, and then fails the comparison with the path.
         let signed = fields.map { Int64(min($0, 1 << 62)) }
         self.init(history: history, at: BackupPosition(), time: signed[0])
-        (isFinal, confirmed, witnessed, stored) = (fields[1] == 1, signed[2], signed[3], signed[4])
-        (position.clusterID, position.revision, position.raftIndex) = (fields[5], signed[6], fields[7])
-        (position.chain, position.checksums) = (fields[8], fields[9] == 0 ? [] : [UInt32(clamping: fields[9])])
+        isFinal = fields[1] == 1
+        confirmed = signed[2]
+        witnessed = signed[3]
+        stored = signed[4]
+        position.clusterID = fields[5]
+        position.revision = signed[6]
+        position.raftIndex = fields[7]
+        position.chain = fields[8]
+        position.checksums = fields[9] == 0 ? [] : [UInt32(clamping: fields[9])]
         position.users = UsersVersion(revision: fields[10] >> 1, isEnabled: fields[10] & 1 == 1)
         position.origin = BackupOrigin(history: signed[11], revision: signed[12], raftIndex: fields[13])
         base = fields.dropFirst(14).first ?? 0

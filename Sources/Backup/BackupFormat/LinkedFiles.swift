@@ -10,7 +10,7 @@ struct LinkedFiles {
     /// For each chain checksum, the file that a timeline uses to reach it.
     private var leading: [UInt64: BackupName] = [:]
     /// The other files that end with the same chain checksum.
-    private var rivals: [UInt64: [BackupName]] = [:]
+    private var alternatives: [UInt64: [BackupName]] = [:]
     /// The last file of each timeline, the highest revision first.
     private var ends: [BackupName] = []
 
@@ -24,7 +24,7 @@ struct LinkedFiles {
             // A mark file is preferred to its snapshot, and a merged file to the last of its parts.
             let keepsOther: Bool = Self.rank(other) <= Self.rank(file)
             if keepsOther { leading[link.after] = other }
-            rivals[link.after, default: []].append(keepsOther ? file : other)
+            alternatives[link.after, default: []].append(keepsOther ? file : other)
         }
         ends = leading.lazy.filter { !continued.contains($0.key) }.map(\.value).sorted {
             ($0.revision, $0.time, $0.link?.after ?? 0) > ($1.revision, $1.time, $1.link?.after ?? 0)
@@ -38,15 +38,15 @@ struct LinkedFiles {
     /// An offshoot is a run of change files that ends within a merged file's revisions: usually the merge's inputs,
     /// which `rclone copy` keeps, but possibly a fork. Only the merged file's content tells which.
     /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes the offshoot a timeline.
-    func lines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
+    func timelines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []
         var taken: Set<UInt64> = []
         for (number, end) in ends.enumerated() {
-            if let (index, whole, files) = offshoot(ending: end, of: lines, taken), try isPart(end, whole) {
+            if let (index, whole, files) = partialCopy(ending: end, of: lines, taken), try isPart(end, whole) {
                 lines[index].others += files
                 continue
             }
-            let (parts, passed): (Parts, Set<UInt64>) = line(ending: end)
+            let (parts, passed): (Parts, Set<UInt64>) = timeline(ending: end)
             lines.append(parts)
             if number + 1 < ends.count { taken.formUnion(passed) }
         }
@@ -54,13 +54,15 @@ struct LinkedFiles {
     }
 
     /// - Returns: the timeline that ends with this file, and the chain checksum after each of its files.
-    private func line(ending end: BackupName) -> (Parts, Set<UInt64>) {
-        var (parts, passed, next): (Parts, Set<UInt64>, BackupName?) = (Parts(), [], end)
+    private func timeline(ending end: BackupName) -> (Parts, Set<UInt64>) {
+        var parts = Parts()
+        var passed: Set<UInt64> = []
+        var next: BackupName? = end
         var waiting: [BackupName] = []
         while let file = next, let link = file.link, passed.insert(link.after).inserted {
             parts.chain.append(file)
             if file.kind == .snapshot { parts.others.append(file) }
-            if let more = rivals[link.after] { waiting += more }
+            if let more = alternatives[link.after] { waiting += more }
             next = leading[link.before]
         }
         parts.chain.reverse()
@@ -72,14 +74,14 @@ struct LinkedFiles {
             parts.others.append(file)
             guard !passed.contains(link.before), inside.insert(link.before).inserted, let before = leading[link.before]
             else { continue }
-            waiting += [before] + rivals[link.before, default: []]
+            waiting += [before] + alternatives[link.before, default: []]
         }
         parts.others.sort { ($0.revision, $0.firstRevision) < ($1.revision, $1.firstRevision) }
         return (parts, passed)
     }
 
     /// The change files up to `end` that are in no timeline, if a merged file spans their revisions and times.
-    private func offshoot(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
+    private func partialCopy(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
         Int, BackupName, [BackupName]
     )? {
         guard end.kind == .changes else { return nil }
@@ -87,7 +89,8 @@ struct LinkedFiles {
             guard let whole = line.chain.file(holding: end.revision), whole.revision > end.revision,
                 whole.time >= end.time, whole.firstRevision <= end.firstRevision
             else { continue }
-            var (files, first): ([BackupName], BackupName) = ([end], end)
+            var files: [BackupName] = [end]
+            var first = end
             while let link = first.link, !taken.contains(link.before), let before = leading[link.before],
                 before.kind == .changes, before.revision < first.firstRevision,
                 before.firstRevision >= whole.firstRevision
@@ -109,7 +112,8 @@ struct LinkedFiles {
 extension [BackupName] {
     /// The index of the first file, other than a snapshot, that ends at the revision or later. O(log n).
     package func index(reaching revision: Int64) -> Int? {
-        var (low, high): (Int, Int) = (0, count)
+        var low = 0
+        var high = count
         while low < high {
             let middle: Int = (low + high) / 2
             // A snapshot that replaces its lost mark file can have a lower revision than the file before it.

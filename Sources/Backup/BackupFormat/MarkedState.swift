@@ -9,7 +9,9 @@ package struct MarkedState: Equatable, Sendable {
         package let value: [UInt8]
 
         package init(bucket: [UInt8], key: [UInt8], value: [UInt8]) {
-            (self.bucket, self.key, self.value) = (bucket, key, value)
+            self.bucket = bucket
+            self.key = key
+            self.value = value
         }
     }
 
@@ -20,7 +22,10 @@ package struct MarkedState: Equatable, Sendable {
     package let rows: [Row]
 
     package init(revision: Int64, time: Int64, steps: Int, rows: [Row]) {
-        (self.revision, self.time, self.steps, self.rows) = (revision, time, steps, rows)
+        self.revision = revision
+        self.time = time
+        self.steps = steps
+        self.rows = rows
     }
 
     /// Nil for an empty mark file, which records only an auth revision.
@@ -28,7 +33,8 @@ package struct MarkedState: Equatable, Sendable {
         var bytes: [UInt8] = []
         try file.read { bytes += $0 }
         if bytes.isEmpty { return nil }
-        var (numbers, rows): ([Int64], [Row]) = ([0, 0, 0], [])
+        var numbers: [Int64] = [0, 0, 0]
+        var rows: [Row] = []
         do throws(WireError) {
             var cursor: WireCursor = WireCursor(bytes.indices)
             while let (field, value) = try cursor.next(in: bytes.span) {

@@ -35,11 +35,14 @@ package struct StoredChanges {
 
     /// Passes a change file to `take` in sections. Its checksum is verified only after the last section.
     package static func read(_ file: BackupFile, take: (StoredChanges) throws -> Void) throws {
-        var (held, next, timesToLive): ([UInt8], Int64, [Int64: Int64]) = ([], file.header.firstRevision, [:])
+        var held: [UInt8] = []
+        var next = file.header.firstRevision
+        var timesToLive: [Int64: Int64] = [:]
         var chain: UInt64 = file.header.chainBefore ?? 0
         func pass(_ count: Int) throws {
             let section = try StoredChanges(Array(held[..<count]), from: &next, timesToLive, path: file.path)
-            (held, timesToLive) = (Array(held[count...]), section.timesToLive)
+            held = Array(held[count...])
+            timesToLive = section.timesToLive
             guard next <= file.header.position.revision + 1 else { throw file.damage("it has too many revisions") }
             for stored in section.revisions {
                 chain = ChainLink.extend(
@@ -50,7 +53,8 @@ package struct StoredChanges {
         try file.read { piece in
             held += piece
             guard held.count >= sectionBytes else { return }
-            var (cursor, whole): (WireCursor, Int) = (WireCursor(held.indices), 0)
+            var cursor = WireCursor(held.indices)
+            var whole = 0
             while (try? cursor.next(in: held.span)) != nil { whole = cursor.offset }
             if whole > 0 { try pass(whole) }
         }
@@ -65,7 +69,8 @@ package struct StoredChanges {
     ///   - next: the first revision to expect; on return, the one after the last.
     ///   - known: the TTLs of the leases in earlier sections.
     package init(_ bytes: [UInt8], from next: inout Int64, _ known: [Int64: Int64], path: String) throws(BackupDamage) {
-        (self.bytes, timesToLive) = (bytes, known)
+        self.bytes = bytes
+        timesToLive = known
         do throws(WireError) {
             var cursor: WireCursor = WireCursor(bytes.indices)
             while let (field, value) = try cursor.next(in: bytes.span) {
@@ -92,8 +97,11 @@ package struct StoredChanges {
     ) throws(WireError) -> Summary {
         typealias Field = RevisionChanges.Field
         var cursor: WireCursor = WireCursor(range)
-        var (named, time, count): (Int64, Int64, Int64) = (0, 0, 0)
-        var (checksum, start): (CRC32C, Int) = (CRC32C(), range.lowerBound)
+        var named: Int64 = 0
+        var time: Int64 = 0
+        var count: Int64 = 0
+        var checksum = CRC32C()
+        var start = range.lowerBound
         while let (field, value) = try cursor.next(in: bytes) {
             defer { start = cursor.offset }
             switch field {

@@ -8,7 +8,10 @@ package struct BackupClock: Sendable {
         let time: Int64
         let runTime: Int64
 
-        package init(time: Int64, runTime: Int64) { (self.time, self.runTime) = (time, runTime) }
+        package init(time: Int64, runTime: Int64) {
+            self.time = time
+            self.runTime = runTime
+        }
     }
 
     /// If reading both clocks takes longer than this, it is repeated: the delay would look like a clock step.

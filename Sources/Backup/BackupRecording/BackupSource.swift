@@ -14,7 +14,9 @@ package struct ClusterHead: Sendable {
     package var users: UsersVersion?
 
     package init(clusterID: UInt64, revision: Int64, raftIndex: UInt64) {
-        (self.clusterID, self.revision, self.raftIndex) = (clusterID, revision, raftIndex)
+        self.clusterID = clusterID
+        self.revision = revision
+        self.raftIndex = raftIndex
     }
 }
 
@@ -22,7 +24,7 @@ package struct ClusterHead: Sendable {
 struct BackupSource: Sendable {
     private static let concurrentLookups: Int = 64
     /// The timeout for counting keys, which is slow at a member that has just deleted many.
-    private static let countPatience: Duration = .seconds(60)
+    private static let countTimeout: Duration = .seconds(60)
 
     let endpoint: String
     private let client: EtcdClient
@@ -61,7 +63,11 @@ struct BackupSource: Sendable {
     func head() async throws -> ClusterHead {
         // After a linearizable read the member's own state is as new as the cluster's was.
         let read: Etcdserverpb_RangeResponse = try await client.call(
-            "KV/Range", Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (Data([0]), true) }, as: .repeatable)
+            "KV/Range",
+            Etcdserverpb_RangeRequest.with {
+                $0.key = Data([0])
+                $0.countOnly = true
+            }, as: .repeatable)
         let status: Etcdserverpb_StatusResponse = try await client.call(
             "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
         return ClusterHead(
@@ -69,7 +75,7 @@ struct BackupSource: Sendable {
     }
 
     func keyCount(at revision: Int64) async throws -> Int {
-        try await client.withTimeout(Self.countPatience).page(.all, limit: 0, at: revision).count
+        try await client.withTimeout(Self.countTimeout).page(.all, limit: 0, at: revision).count
     }
 
     /// The auth revision. etcd 3.4 lacks `AuthStatus`: the result is 0 without users and roles, and nil with them.
@@ -91,8 +97,10 @@ struct BackupSource: Sendable {
         receive: @escaping @Sendable (EncodedWatchResponse) async throws -> Void
     ) async throws {
         let request: Etcdserverpb_WatchRequest = .with {
-            ($0.createRequest.key, $0.createRequest.rangeEnd) = (Data([0]), Data([0]))
-            ($0.createRequest.startRevision, $0.createRequest.fragment) = (revision, inFragments)
+            $0.createRequest.key = Data([0])
+            $0.createRequest.rangeEnd = Data([0])
+            $0.createRequest.startRevision = revision
+            $0.createRequest.fragment = inFragments
         }
         try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
     }
@@ -108,7 +116,8 @@ struct BackupSource: Sendable {
         found: [Int64: Int64], failure: (any Error)?
     ) {
         await withThrowingTaskGroup(of: (lease: Int64, seconds: Int64).self) { group in
-            var (found, rest): ([Int64: Int64], ArraySlice<Int64>) = ([:], leases[...])
+            var found: [Int64: Int64] = [:]
+            var rest = leases[...]
             do {
                 while true {
                     if leases.count - rest.count - found.count < Self.concurrentLookups, let lease = rest.popFirst() {

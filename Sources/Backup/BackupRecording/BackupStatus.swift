@@ -29,7 +29,7 @@ package final class BackupStatus: Sendable {
     }
 
     /// A failure that repeats itself is logged once in this time.
-    private static let silence: Duration = .seconds(60)
+    private static let duplicateLogInterval: Duration = .seconds(60)
 
     package let log: @Sendable (String) -> Void
     private let state: Mutex<Figures> = Mutex(Figures())
@@ -44,7 +44,7 @@ package final class BackupStatus: Sendable {
     package func failed(_ text: String) {
         update { $0.failures += 1 }
         let isNews: Bool = logged.withLock { logged in
-            logged = logged.filter { .now - $0.value < Self.silence }
+            logged = logged.filter { .now - $0.value < Self.duplicateLogInterval }
             if logged[text] != nil { return false }
             logged[text] = .now
             return true
@@ -61,7 +61,8 @@ package final class BackupStatus: Sendable {
         let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
             guard figures.isIntact else { return nil }
             guard let remote = figures.remote else { return local }
-            return remote.hasStranger || remote.lacksForeignFiles ? nil : remote.verifiedAt.map { min($0, local) }
+            return remote.hasConflictingHistory || remote.lacksForeignFiles
+                ? nil : remote.verifiedAt.map { min($0, local) }
         }
         var families: [(name: String, type: String, help: String, value: String)] = [
             ("age_seconds", "gauge", "Time since the backup last had all changes.", age(figures.completeAt)),

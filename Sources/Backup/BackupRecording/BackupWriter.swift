@@ -67,7 +67,8 @@ package final class BackupWriter: Sendable {
         }
         // The final heartbeat is not dated now: a cloned directory must not hide the original's newer heartbeats.
         for (index, old) in next.enumerated() where !old.isFinal {
-            (next[index].isFinal, next[index].time) = (true, old.time + 1)
+            next[index].isFinal = true
+            next[index].time = old.time + 1
         }
         next.append(beat)
         next[next.count - 1].base = bases.withLock { $0[beat.history] } ?? 0

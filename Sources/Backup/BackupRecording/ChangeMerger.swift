@@ -59,7 +59,8 @@ package struct ChangeMerger: Sendable {
         -> [[BackupHeader]]
     {
         var groups: [[BackupHeader]] = []
-        let (chain, after): ([BackupName], Int64) = (line.chain, done[line.start] ?? 0)
+        let chain = line.chain
+        let after = done[line.start] ?? 0
         // The first file is not merged: its name tells a point-in-time recovery from when the history has writes.
         for (index, file) in chain.enumerated().dropFirst() where file.kind == .changes && file.revision > after {
             try interrupt()
@@ -87,7 +88,8 @@ package struct ChangeMerger: Sendable {
         _ group: [BackupHeader], of line: BackupLine, _ writer: BackupWriter, _ interrupt: () throws -> Void
     ) throws {
         guard group.count > 1, var merged = group.last else { return }
-        (merged.firstRevision, merged.chainBefore) = (group[0].firstRevision, group[0].chainBefore)
+        merged.firstRevision = group[0].firstRevision
+        merged.chainBefore = group[0].chainBefore
         merged.changesBefore = group[0].changesBefore
         merged.contentBytes = group.reduce(0) { $0 &+ $1.contentBytes }
         try writer.write(.merged, merged) { append in

@@ -20,7 +20,7 @@ actor ChangeRecorder {
     private static let batchBytes: Int = 4 << 20
     private static let sealedLimit: Int = 2
     /// How long the last changes wait for the TTLs of their leases after the watch has ended.
-    private static let lastPatience: Duration = .seconds(2)
+    private static let lastLookupTimeout: Duration = .seconds(2)
     /// How long a flush waits for the auth revision. After that, the change file records that there was no answer.
     static let usersTimeout: Duration = .seconds(1)
 
@@ -39,7 +39,7 @@ actor ChangeRecorder {
     /// Whether this process has stored a snapshot, or a change file after one.
     private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
-    private var leases: LeaseMemory = LeaseMemory()
+    private var leases: LeaseCache = LeaseCache()
     /// For the age metric: the cluster's revision at a probe, and the probe's time, until that revision is durable.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
     /// For the heartbeat: the oldest probe whose revision is not durable yet, and the last one whose revision is.
@@ -57,7 +57,11 @@ actor ChangeRecorder {
     init(_ writer: BackupWriter, _ clock: BackupClock, _ status: BackupStatus, copy: RemoteCopy?, recipients: UInt32)
         throws
     {
-        (self.writer, self.clock, self.status, self.copy, self.recipients) = (writer, clock, status, copy, recipients)
+        self.writer = writer
+        self.clock = clock
+        self.status = status
+        self.copy = copy
+        self.recipients = recipients
         do {
             guard let end = try writer.end() else { return }
             guard end.position.recipients == recipients else {
@@ -69,7 +73,8 @@ actor ChangeRecorder {
                 confirmed = (beat.confirmed, beat.witnessed)
             }
             guard let snapshot = end.snapshot else { return }
-            (newest, sufficient) = (snapshot, snapshot.name)
+            newest = snapshot
+            sufficient = snapshot.name
             let now: BackupClock.Reading = clock.read()
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
@@ -115,7 +120,10 @@ actor ChangeRecorder {
         }
         recording?.rewind(for: head, confirmed: confirmed.time)
         if recording?.doubtsUsers == true { newest?.position.users = UsersVersion() }
-        (awaited, probed, usersMissedAt, leases) = (nil, nil, nil, LeaseMemory())
+        awaited = nil
+        probed = nil
+        usersMissedAt = nil
+        leases = LeaseCache()
         return stream.next
     }
 
@@ -123,14 +131,20 @@ actor ChangeRecorder {
         hasBrokenAtOnce = recording?.hasFiles != true
         if !hasBrokenAtOnce { status.log("beginning a new history: \(cause.reason)") }
         beat(isFinal: true)
-        (recording, newest, sufficient, usersMark, confirmed) = (nil, nil, nil, [], (0, 0))
+        recording = nil
+        newest = nil
+        sufficient = nil
+        usersMark = []
+        confirmed = (0, 0)
     }
 
     /// Renews the heartbeat. A failure does not stop the recording.
     func beat(isFinal: Bool = false) {
         guard let recording, recording.hasFiles else { return }
         var beat = Heartbeat(history: recording.history, at: durable, time: clock.read().time)
-        (beat.isFinal, beat.confirmed, beat.witnessed) = (isFinal, confirmed.time, confirmed.witnessed)
+        beat.isFinal = isFinal
+        beat.confirmed = confirmed.time
+        beat.witnessed = confirmed.witnessed
         beat.position.users = recording.users
         do { try writer.renew(beat) } catch { status.failed("cannot write the heartbeat: \(error)") }
         copy?.heartbeats.signal()
@@ -194,7 +208,9 @@ actor ChangeRecorder {
 
     func observe(_ users: UsersVersion?) {
         guard stream.isProven else { return }
-        (self.users, usersAskedAt, usersMissedAt) = (users, .now, nil)
+        self.users = users
+        usersAskedAt = .now
+        usersMissedAt = nil
         let now = stamp().time
         recording?.observe(users, at: now)
     }
@@ -213,11 +229,15 @@ actor ChangeRecorder {
         }
     }
 
-    func recordVerdict(of snapshot: BackupPosition) { recording?.record(snapshot.origin, isJudged: snapshot.isJudged) }
+    func recordLineage(of snapshot: BackupPosition) { recording?.record(snapshot.origin, isJudged: snapshot.isJudged) }
 
     func published(_ header: BackupHeader) {
-        if snapshot?.position.users != header.position.users { (sufficient, usersMark) = (header.name, []) }
-        (newest, hasBegun) = (header, true)
+        if snapshot?.position.users != header.position.users {
+            sufficient = header.name
+            usersMark = []
+        }
+        newest = header
+        hasBegun = true
         let age: Int64 = clock.runTime() - header.position.runTime
         status.update { $0.snapshotAt = .now - .milliseconds(age) }
         report()
@@ -226,7 +246,8 @@ actor ChangeRecorder {
     /// Notes a mark file with new users, whose snapshot was not kept.
     func marked(_ users: UsersVersion, at link: ChainLink) {
         newest?.position.users = users
-        (sufficient, usersMark) = (newest?.name, [link])
+        sufficient = newest?.name
+        usersMark = [link]
         report()
     }
 
@@ -247,7 +268,11 @@ actor ChangeRecorder {
     /// Reports that the newest state cannot be restored, until the next snapshot is stored.
     func distrust() {
         newest = nil
-        status.update { ($0.completeAt, $0.verifiedAt, $0.revision) = (nil, nil, 0) }
+        status.update {
+            $0.completeAt = nil
+            $0.verifiedAt = nil
+            $0.revision = 0
+        }
     }
 
     /// Writes all received changes to disk, with the auth revision and the TTLs of their leases.
@@ -287,7 +312,8 @@ actor ChangeRecorder {
         var sealed: [Recording.Pending] = recording?.sealed ?? []
         let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
         // The lookup runs in a new task, because this one may have been cancelled.
-        let found = await Task { await source.timesToLive(of: Array(wanted), until: .now + Self.lastPatience) }.value
+        let found = await Task { await source.timesToLive(of: Array(wanted), until: .now + Self.lastLookupTimeout) }
+            .value
             .found
         var lacksAt: Int64 = durable.lacksLeasesAt
         for place in sealed.indices {
@@ -324,7 +350,8 @@ actor ChangeRecorder {
     /// Updates the metrics. Changes count only once there is a snapshot to restore them onto.
     private func report() {
         if let answer = probed, answer.revision <= durable.revision {
-            (confirmed, probed) = ((answer.time, answer.witnessed), nil)
+            confirmed = (answer.time, answer.witnessed)
+            probed = nil
         }
         guard snapshot != nil, !durable.usersCheck.isInDoubt, let history, let sufficient else { return }
         let reached: (revision: Int64, instant: ContinuousClock.Instant)? = awaited.flatMap {
@@ -343,7 +370,7 @@ actor ChangeRecorder {
 }
 
 /// Caches the granted TTLs of leases, for batches with too many leases to look up each time.
-private struct LeaseMemory {
+private struct LeaseCache {
     private static let many: Int = 256
     /// The cache is dropped after this time, since a client may grant the same ID again with another TTL.
     private static let duration: Duration = .seconds(60)
@@ -352,7 +379,7 @@ private struct LeaseMemory {
     private var since: ContinuousClock.Instant = .now
 
     mutating func unknown(among leases: Set<Int64>) -> [Int64] {
-        if .now - since > Self.duration { self = LeaseMemory() }
+        if .now - since > Self.duration { self = LeaseCache() }
         return leases.filter { leases.count <= Self.many || seconds[$0] == nil }.sorted()
     }
 

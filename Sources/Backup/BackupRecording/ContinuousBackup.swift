@@ -21,7 +21,8 @@ package struct ContinuousBackup: Sendable {
         ) {
             snapshots = Pace(snapshotInterval, default: .seconds(3600))
             trials = Pace(verifyInterval, default: .seconds(1800))
-            (self.retention, self.flushInterval) = (retention, flushInterval)
+            self.retention = retention
+            self.flushInterval = flushInterval
         }
     }
 
@@ -38,9 +39,9 @@ package struct ContinuousBackup: Sendable {
     private static let wideModeTime: Duration = .seconds(60)
     private static let probeInterval: Duration = .seconds(1)
     /// A watch that is behind and silent for this long is restarted. etcd can take a minute for one response.
-    private static let watchPatience: Duration = .seconds(300)
+    private static let watchTimeout: Duration = .seconds(300)
     /// How long a shutdown waits for the last uploads.
-    private static let copyPatience: Duration = .seconds(5)
+    private static let lastUploadTimeout: Duration = .seconds(5)
     private static let retryPauses: ClosedRange<Duration> = .milliseconds(50)...(.seconds(2))
 
     private let settings: Settings
@@ -55,8 +56,12 @@ package struct ContinuousBackup: Sendable {
         in directory: String, copyingTo destination: BackupDestination?, _ settings: Settings, status: BackupStatus
     ) throws {
         let writer: BackupWriter = try BackupWriter(directory)
-        (self.settings, self.status) = (settings, status)
-        status.update { ($0.snapshotInterval, $0.verifyInterval) = (settings.snapshots.least, settings.trials.least) }
+        self.settings = settings
+        self.status = status
+        status.update {
+            $0.snapshotInterval = settings.snapshots.least
+            $0.verifyInterval = settings.trials.least
+        }
         let clock: BackupClock = BackupClock(after: try writer.runTime())
         let keep: RememberedKeep = try RememberedKeep(settings.retention, in: directory, warn: status.failed)
         if settings.retention == nil { status.log("keeping every state for \(GoDuration.format(keep.span))") }
@@ -117,7 +122,7 @@ package struct ContinuousBackup: Sendable {
     }
 
     private func awaitCopy(until isDone: () -> Bool?) async {
-        let end: ContinuousClock.Instant = .now + Self.copyPatience
+        let end: ContinuousClock.Instant = .now + Self.lastUploadTimeout
         while let copy, copy.firstUpload.refusal == nil, isDone() != true {
             guard .now < end else { return status.log("warning: the copy lacks files; the next start sends them") }
             try? await Task.sleep(for: .milliseconds(20))
@@ -161,7 +166,8 @@ package struct ContinuousBackup: Sendable {
     }
 
     private func follow(_ source: BackupSource, hasOthers: Bool) async throws {
-        var (compacted, mode): (Int64, WatchMode) = (0, .limited)
+        var compacted: Int64 = 0
+        var mode: WatchMode = .limited
         while true {
             do {
                 return try await record(
@@ -190,7 +196,8 @@ package struct ContinuousBackup: Sendable {
         if let users = try? await source.users(within: ChangeRecorder.usersTimeout), users.isKnown {
             start.users = users
         }
-        let (head, first) = (start, try await recorder.begin(at: start, compacted: compacted))
+        let head = start
+        let first = try await recorder.begin(at: start, compacted: compacted)
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { try await watch(source, from: first, mode) }
             group.addTask { try await snapshots.run(with: source, from: head.revision, mayLeave: hasOthers) }
@@ -243,7 +250,7 @@ package struct ContinuousBackup: Sendable {
             await recorder.observe(head, at: time)
             let next: Int64 = await recorder.next
             if next != progress.next || next > head.revision { progress = (next, time) }
-            guard time - progress.instant < Self.watchPatience else {
+            guard time - progress.instant < Self.watchTimeout else {
                 throw OperationError("the watch at \(source.endpoint) has stopped before revision \(next)")
             }
             try await Task.sleep(for: Self.probeInterval)

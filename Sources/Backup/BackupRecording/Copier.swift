@@ -14,7 +14,8 @@ package struct BackupDestination: Sendable {
     let recipients: [AgeRecipient]
 
     package init(_ store: any FileStore, recipients: [AgeRecipient]) {
-        (self.store, self.recipients) = (store, recipients)
+        self.store = store
+        self.recipients = recipients
     }
 
     /// See `BackupPosition.recipients`.
@@ -30,11 +31,11 @@ package final class Copier: Sendable {
     private static let failureLimit: Int = 3
     private static let rememberedFailures: Int = 10_000
     /// The most files to upload before the directory is read again, where the rest may have been merged.
-    private static let stride: Int = 8
+    private static let batchLimit: Int = 8
 
     private let directory: String
     private let destination: BackupDestination
-    private let receipts: ReceiptFile
+    private let uploadRecords: ReceiptFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
     /// When the upload, check or removal of a path last failed.
@@ -56,7 +57,10 @@ package final class Copier: Sendable {
     ) throws {
         self.warn = warn
         let file: ReceiptFile = ReceiptFile(in: directory)
-        (self.directory, self.destination, self.onReach, receipts) = (directory, destination, onReach, file)
+        self.directory = directory
+        self.destination = destination
+        self.onReach = onReach
+        uploadRecords = file
         let isEncrypted: Bool = !destination.recipients.isEmpty
         let known: CopyState =
             try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, receipts: file.read())
@@ -79,7 +83,7 @@ package final class Copier: Sendable {
         return guarded.withLock { state in
             let faulty: [String] = state.listed(sizes, local: local)
             // A full disk must not stop the copy.
-            try? receipts.replace(by: state.receipts)
+            try? uploadRecords.replace(by: state.receipts)
             return faulty
         }
     }
@@ -103,7 +107,7 @@ package final class Copier: Sendable {
         survey(local)
         let paths: [String] = guarded.withLock { $0.continuation(of: local) }
         defer { if !paths.isEmpty { survey(local) } }
-        for (index, path) in paths.prefix(Self.stride).enumerated() {
+        for (index, path) in paths.prefix(Self.batchLimit).enumerated() {
             guard try LinuxDisk().exists("\(directory)/\(path)") else {
                 isGone(path)
                 break
@@ -137,7 +141,7 @@ package final class Copier: Sendable {
             try destination.store.write(BufferedSource(holding: content), size: Int64(content.count), to: beat.path)
             defer { change(beat.path) { $0.didSend(beat.path, size: Int64(content.count), checksum: 0) } }
             // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
-            try? remove(Array(earlier.keys.sorted().prefix(Self.stride)))
+            try? remove(Array(earlier.keys.sorted().prefix(Self.batchLimit)))
         }
     }
 
@@ -192,7 +196,8 @@ package final class Copier: Sendable {
     /// Runs `work` for each path. A path that fails does not block the others.
     /// - Throws: the first failure.
     private func each(_ paths: [String], _ work: (String) throws -> Void) throws {
-        var (first, inRow): ((any Error)?, Int) = (nil, 0)
+        var first: (any Error)?
+        var inRow = 0
         let ordered = byLastFailure(paths)
         let firstRetry = failures.withLock { failed in ordered.first { failed[$0] != nil } }
         for path in ordered {
@@ -204,7 +209,8 @@ package final class Copier: Sendable {
                 inRow = 0
                 failures.withLock { $0[path] = nil }
             } catch {
-                (first, inRow) = (first ?? error, inRow + 1)
+                first = first ?? error
+                inRow += 1
                 failures.withLock { failures in
                     if failures.count >= Self.rememberedFailures { failures = [:] }
                     failures[path] = .now
@@ -283,7 +289,7 @@ package final class Copier: Sendable {
     private func change(_ object: String, _ body: (inout CopyState) -> Void) {
         guarded.withLock { state in
             body(&state)
-            if let receipt = state.receipts[object] { try? receipts.append(receipt, for: object) }
+            if let receipt = state.receipts[object] { try? uploadRecords.append(receipt, for: object) }
         }
     }
 }

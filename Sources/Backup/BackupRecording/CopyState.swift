@@ -29,7 +29,10 @@ package struct CopyState: Sendable {
         package var marks: Set<ChainLink>
 
         package init(history: Int64, revision: Int64, snapshot: BackupName, marks: Set<ChainLink> = []) {
-            (self.history, self.revision, self.snapshot, self.marks) = (history, revision, snapshot, marks)
+            self.history = history
+            self.revision = revision
+            self.snapshot = snapshot
+            self.marks = marks
         }
 
         package func includes(_ other: Reach) -> Bool {
@@ -39,7 +42,7 @@ package struct CopyState: Sendable {
     }
 
     /// Each verification round downloads this many older objects at most, and this many bytes of them on average.
-    private static let turn: (objects: Int, bytes: Int64) = (64, 8 << 20)
+    private static let olderPerRound: (objects: Int, bytes: Int64) = (64, 8 << 20)
     /// A snapshot above `turn.bytes` is verified only once in this many rounds, since each download is billed.
     private static let snapshotRounds: Int = 48
 
@@ -53,7 +56,7 @@ package struct CopyState: Sendable {
     /// The history that `recent` belongs to; nil if `recent` must be rebuilt.
     private var recentHistory: Int64?
     /// False when `recent` has changed since `reach` was computed from it.
-    private var isSurveyed: Bool = false
+    private var isReachCurrent: Bool = false
     /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the
     /// directory no longer has.
     package private(set) var foreign: [BackupLine] = []
@@ -75,7 +78,9 @@ package struct CopyState: Sendable {
     package let suffix: String
 
     package init(of store: any FileStore, isEncrypted: Bool, receipts: [String: Receipt]) {
-        (location, suffix, self.receipts) = (BackupLocation(store), isEncrypted ? BackupName.encrypted : "", receipts)
+        location = BackupLocation(store)
+        suffix = isEncrypted ? BackupName.encrypted : ""
+        self.receipts = receipts
         location.skipsEncrypted = true
     }
 
@@ -87,7 +92,10 @@ package struct CopyState: Sendable {
     /// Excludes an object from uploads until the next listing.
     mutating func withhold(_ object: String) { withheld.insert(object) }
 
-    package mutating func beginListing() { (fresh, withheld) = ([:], []) }
+    package mutating func beginListing() {
+        fresh = [:]
+        withheld = []
+    }
 
     /// Takes a listing of the store, and the sizes of the local files.
     /// - Returns: the uploaded objects that are missing, or have a wrong size.
@@ -129,10 +137,8 @@ package struct CopyState: Sendable {
         func isOthers(_ line: BackupLine) -> Bool {
             (line.chain.last ?? line.snapshots.last).map(line.storedPaths)?.allSatisfy { receipts[$0] == nil } == true
         }
-        (foreign, forks) = (
-            lines.filter { isOthers($0) || !local.contains($0.start) },
-            lines.filter { isOthers($0) && own.contains($0.start) }
-        )
+        foreign = lines.filter { isOthers($0) || !local.contains($0.start) }
+        forks = lines.filter { isOthers($0) && own.contains($0.start) }
     }
 
     /// Records the receipt before the upload, since the store may keep the object even if the request fails.
@@ -141,20 +147,25 @@ package struct CopyState: Sendable {
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
         var receipt: Receipt = Receipt()
         receipt.sent = (size, checksum)
-        (receipts[object], fresh[object]) = (receipt, size)
+        receipts[object] = receipt
+        fresh[object] = size
         objects?[object] = size
         heartbeats[object] = Heartbeat(path: object)
         guard let (history, file) = BackupName.parse(path: object) else { return }
-        if history == recentHistory { (recent[object], isSurveyed) = (file, false) }
+        if history == recentHistory {
+            recent[object] = file
+            isReachCurrent = false
+        }
         if file.kind != .snapshot { unread.insert(object) }
     }
 
     package mutating func didRemove(_ object: String) {
         objects?[object] = nil
-        (fresh[object], heartbeats[object]) = (nil, nil)
+        fresh[object] = nil
+        heartbeats[object] = nil
         unread.remove(object)
         guard let file = recent.removeValue(forKey: object) else { return }
-        isSurveyed = false
+        isReachCurrent = false
         if file == reach?.snapshot { recentHistory = nil }
     }
 
@@ -179,10 +190,11 @@ package struct CopyState: Sendable {
         if recentHistory != history {
             let own = receipts.keys.filter { has($0) && BackupName.history(of: $0) == history }
             recent = own.reduce(into: [:]) { $0[$1] = BackupName.file(of: $1) }
-            (recentHistory, isSurveyed) = (history, false)
+            recentHistory = history
+            isReachCurrent = false
         }
-        guard !isSurveyed || history == nil else { return }
-        isSurveyed = true
+        guard !isReachCurrent || history == nil else { return }
+        isReachCurrent = true
         let found = BackupLine.all(recent.keys, at: location).compactMap { line -> Reach? in
             guard let snapshot = line.snapshots.last else { return nil }
             let marks = Set(line.marksWithoutSnapshot(after: snapshot).compactMap(\.link))
@@ -200,14 +212,14 @@ package struct CopyState: Sendable {
         survey(newest: history)
         guard let reach, reach.history == history else { return nil }
         for (path, file) in recent where receipts[path]?.round == 0 {
-            let isDue = objects?[path] ?? 0 <= Self.turn.bytes || round % Self.snapshotRounds == 0
+            let isDue = objects?[path] ?? 0 <= Self.olderPerRound.bytes || round % Self.snapshotRounds == 0
             if file.kind != .snapshot || (file == reach.snapshot && isDue) { unread.insert(path) }
         }
         round += 1
         var paths = exchange(&unread, with: [])
         let others = receipts.filter { has($0.key) && heartbeats[$0.key] == nil && !paths.contains($0.key) }
-        credit = min(credit, 0) + Self.turn.bytes
-        for (_, path) in others.map({ ($0.value.round, $0.key) }).sorted(by: <).prefix(Self.turn.objects)
+        credit = min(credit, 0) + Self.olderPerRound.bytes
+        for (_, path) in others.map({ ($0.value.round, $0.key) }).sorted(by: <).prefix(Self.olderPerRound.objects)
         where credit > 0 {
             paths.insert(path)
             credit -= objects?[path] ?? 0

@@ -17,7 +17,8 @@ final class FirstUpload: Sendable {
 
     /// - Parameter hasSentSnapshot: whether some store has taken one. It decides if the file is missing.
     init(from path: String, to store: String, hasSentSnapshot: Bool) {
-        (directory, self.store) = (DirectoryStore(path), Array(store.utf8))
+        directory = DirectoryStore(path)
+        self.store = Array(store.utf8)
         let recorded: [UInt8]? = try? BufferedSource(directory.open(Self.fileName)).take(self.store.count + 1)
         let isRecorded: Bool = recorded == self.store
         state = Mutex((isRecorded || recorded == nil && hasSentSnapshot, isRecorded, nil))

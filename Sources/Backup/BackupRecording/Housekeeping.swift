@@ -33,7 +33,11 @@ struct Housekeeping: Sendable {
         copy: RemoteCopy?, keep: RememberedKeep, recipients: UInt32
     ) {
         self.keep = keep
-        (self.settings, self.writer, self.clock, self.status, self.copy) = (settings, writer, clock, status, copy)
+        self.settings = settings
+        self.writer = writer
+        self.clock = clock
+        self.status = status
+        self.copy = copy
         merger = ChangeMerger(recipients: recipients)
         // The span is half an interval short, because snapshots are not taken exactly on time.
         let span: Double = settings.snapshots.least / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
@@ -57,7 +61,8 @@ struct Housekeeping: Sendable {
     }
 
     private mutating func round(_ interrupt: () throws -> Void) {
-        let (before, status) = (checked, status)
+        let before = checked
+        let status = status
         func attempt(_ what: String, _ work: () throws -> Void) {
             do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
@@ -84,7 +89,8 @@ struct Housekeeping: Sendable {
 
     /// - Returns: the timelines that are left.
     private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
-        let (now, span) = (clock.read(), keep.milliseconds)
+        let now = clock.read()
+        let span = keep.milliseconds
         var lines = try writer.location.lines()
         // Files of format 1 have run time 0, so they count as written when a later release first started.
         let (removed, damaged) = try retention.removeExpired(
@@ -106,6 +112,7 @@ struct Housekeeping: Sendable {
         let problems = try checked.scrub.round(
             at: writer.location, advancing: nextScrub != nil, horizon: horizon, interrupt: interrupt)
         for problem in problems { status.failed("older states are lost: \(problem)") }
-        (isIntact, nextScrub) = (problems.isEmpty, .now + settings.trials.least)
+        isIntact = problems.isEmpty
+        nextScrub = .now + settings.trials.least
     }
 }

@@ -8,7 +8,10 @@ package struct Pace: Sendable {
     private let isFixed: Bool
 
     /// - Parameter chosen: the operator's interval, if any.
-    package init(_ chosen: Duration?, default usual: Duration) { (least, isFixed) = (chosen ?? usual, chosen != nil) }
+    package init(_ chosen: Duration?, default usual: Duration) {
+        least = chosen ?? usual
+        isFixed = chosen != nil
+    }
 
     /// The time until the next run, if the last one has taken `took`.
     package func interval(after took: Duration) -> Duration { max(least, rest(after: took)) }

@@ -20,14 +20,16 @@ struct ReceiptFile: Sendable {
                 words[3] == "sent" || words[3] == "unsound"
             else { continue }
             var receipt: CopyState.Receipt = CopyState.Receipt()
-            (receipt.sent, receipt.isUnsound) = ((size, checksum), words[3] == "unsound")
+            receipt.sent = (size, checksum)
+            receipt.isUnsound = words[3] == "unsound"
             receipts[String(words[0])] = receipt
         }
         return receipts
     }
 
     func append(_ receipt: CopyState.Receipt, for object: String) throws {
-        let (file, bytes): (any DiskFile, [UInt8]) = (try disk.open(path, .create), Self.line(object, receipt))
+        let file = try disk.open(path, .create)
+        let bytes = Self.line(object, receipt)
         try file.write(bytes.span.bytes, at: file.size())
     }
 

@@ -35,7 +35,8 @@ struct RecentFiles: Sendable {
         let needed: BackupName? = line.snapshots.last.flatMap { line.needed(from: $0).first }
         let first: Int = min(line.chain.count - late, needed.flatMap(line.chain.lastIndex) ?? 0)
         let chain: ArraySlice<BackupName> = line.chain[first...]
-        let (links, revision): (Set<ChainLink?>, Int64) = (Set(chain.map(\.link)), chain.first?.firstRevision ?? 0)
+        let links = Set(chain.map(\.link))
+        let revision = chain.first?.firstRevision ?? 0
         let others: [BackupName] =
             line.snapshots.filter { links.contains($0.link) } + line.superseded.filter { $0.revision >= revision }
         return (chain + others).flatMap(line.storedPaths)

@@ -23,19 +23,27 @@ package struct Recording: Sendable {
     package private(set) var doubtsUsers: Bool = false
 
     package init(continuing end: BackupWriter.End) {
-        (history, durable, hasFiles) = (end.history, end.position, true)
-        (open, detector) = (ChangeBatch(after: end.position), StepDetector(after: end.position.time))
+        history = end.history
+        durable = end.position
+        hasFiles = true
+        open = ChangeBatch(after: end.position)
+        detector = StepDetector(after: end.position.time)
     }
 
     /// Begins a new history, whose first recorded revision is the one after `revision`.
     package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32) {
         var position: BackupPosition = BackupPosition()
-        (position.clusterID, position.raftIndex) = (head.clusterID, head.raftIndex)
-        (position.revision, position.recipients) = (revision, recipients)
+        position.clusterID = head.clusterID
+        position.raftIndex = head.raftIndex
+        position.revision = revision
+        position.recipients = recipients
         position.origin = BackupOrigin(history: history, revision: head.revision, raftIndex: head.raftIndex)
         position.chain = ChainLink.extend(0, by: UInt64(history), head.clusterID, UInt64(revision))
-        (self.history, durable, hasFiles) = (history, position, false)
-        (open, detector) = (ChangeBatch(after: position), StepDetector(after: 0))
+        self.history = history
+        durable = position
+        hasFiles = false
+        open = ChangeBatch(after: position)
+        detector = StepDetector(after: 0)
     }
 
     /// The number of clock steps so far.
@@ -82,13 +90,15 @@ package struct Recording: Sendable {
     }
 
     package mutating func record(_ origin: BackupOrigin, isJudged: Bool) {
-        (open.position.origin, open.position.isJudged) = (origin, isJudged)
+        open.position.origin = origin
+        open.position.isJudged = isJudged
     }
 
     package mutating func record(predecessor: UInt64) { open.position.predecessor = predecessor }
 
     package mutating func record(rivals: ClosedRange<Int64>) {
-        (open.position.rivals, durable.rivals) = (rivals, rivals)
+        open.position.rivals = rivals
+        durable.rivals = rivals
     }
 
     package mutating func observe(raftIndex: UInt64) {
@@ -127,7 +137,8 @@ package struct Recording: Sendable {
     /// - Parameter confirmed: the last time at which the history was known to be complete.
     package mutating func rewind(for head: ClusterHead, confirmed: Int64) {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
-        (sealed, open) = ([], ChangeBatch(after: durable))
+        sealed = []
+        open = ChangeBatch(after: durable)
         let hasNewUsers = durable.users.isKnown && durable.users < (head.users ?? durable.users)
         // Without a write after the last change of users, a revert of that change leaves no trace in the keys, and
         // another change may have taken its auth revision.
@@ -150,7 +161,8 @@ package struct Recording: Sendable {
         guard let next = sealed.first, let timesToLive = next.timesToLive else { return nil }
         let path: String = try writer.write(next.batch, timesToLive: timesToLive, history: history)
         sealed.removeFirst()
-        (durable, hasFiles) = (next.batch.position, true)
+        durable = next.batch.position
+        hasFiles = true
         return path
     }
 }

@@ -9,7 +9,7 @@ internal import Synchronization
 /// It is in the file `keep` of the local directory, and in each uploaded heartbeat for a backup on a new host. Both
 /// hold the milliseconds in decimal.
 final class RememberedKeep: Sendable {
-    private static let usual: Duration = .seconds(24 * 3600)
+    private static let defaultSpan: Duration = .seconds(24 * 3600)
     private static let fileName: String = "keep"
 
     private let directory: DirectoryStore
@@ -31,7 +31,7 @@ final class RememberedKeep: Sendable {
         do { try store() } catch { warn("cannot remember --keep: \(error)") }
     }
 
-    var span: Duration { chosen.withLock { $0 } ?? Self.usual }
+    var span: Duration { chosen.withLock { $0 } ?? Self.defaultSpan }
     var milliseconds: Int64 { Int64(span / .milliseconds(1)) }
 
     /// What an uploaded heartbeat holds.
@@ -45,7 +45,7 @@ final class RememberedKeep: Sendable {
         let spans: [Duration] = try lines.compactMap(\.heartbeats.last).compactMap {
             Self.span(in: try BufferedSource(store.open($0.path)).take(32))
         }
-        guard let longest = spans.max(), longest > Self.usual else { return false }
+        guard let longest = spans.max(), longest > Self.defaultSpan else { return false }
         chosen.withLock { $0 = longest }
         try self.store()
         return true

@@ -1,11 +1,11 @@
 /// Tracks the replication lag: the last time at which the remote store had all of the cluster's writes.
 struct RemoteAge {
-    private static let markLimit: Int = 1024
+    private static let pendingLimit: Int = 1024
 
     /// The start of the last verification round that found no damage.
     var verifiedAt: ContinuousClock.Instant?
     /// The store also has another cluster's history, so a restore needs `--history`.
-    var hasStranger: Bool = false
+    var hasConflictingHistory: Bool = false
     /// The history of a backup that no longer runs has lost files within `--keep`.
     var lacksForeignFiles: Bool = false
     /// The newest history of another backup in the last listing.
@@ -16,7 +16,7 @@ struct RemoteAge {
     /// What the store can restore of the newest history; nil if it can restore nothing of that.
     private(set) var reach: CopyState.Reach?
     /// States that are not uploaded yet, each with the last instant at which it was the cluster's; oldest first.
-    private var marks: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
+    private var pending: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
 
     var completeAt: ContinuousClock.Instant? { copiedAt.map { min($0, failingSince ?? $0) } }
 
@@ -24,10 +24,12 @@ struct RemoteAge {
 
     /// Notes that the local directory has `state`, which was the cluster's at `instant`.
     mutating func mark(_ state: CopyState.Reach, at instant: ContinuousClock.Instant) {
-        marks.removeAll { $0.state == state || $0.state.history != state.history }
+        pending.removeAll { $0.state == state || $0.state.history != state.history }
         // Dropping every other entry makes the reported age too high, never too low.
-        if marks.count >= Self.markLimit { marks = stride(from: 0, to: marks.count, by: 2).map { marks[$0] } }
-        marks.append((state, instant))
+        if pending.count >= Self.pendingLimit {
+            pending = stride(from: 0, to: pending.count, by: 2).map { pending[$0] }
+        }
+        pending.append((state, instant))
         copied(reach)
     }
 
@@ -37,8 +39,8 @@ struct RemoteAge {
             copiedAt = nil
         }
         reach = new
-        let reached: Int = marks.prefix { new?.includes($0.state) == true }.count
-        if reached > 0 { copiedAt = marks[reached - 1].instant }
-        marks.removeFirst(reached)
+        let reached: Int = pending.prefix { new?.includes($0.state) == true }.count
+        if reached > 0 { copiedAt = pending[reached - 1].instant }
+        pending.removeFirst(reached)
     }
 }

@@ -67,10 +67,14 @@ final class RemoteCopy: Sendable {
         copier = try Copier(
             of: writer.directory, to: destination, onReach: { reach in status.update { $0.remote?.copied(reach) } },
             warn: { status.failed($0) })
-        (self.writer, store, self.status) = (writer, destination.store.name, status)
+        self.writer = writer
+        store = destination.store.name
+        self.status = status
         listingInterval = min(
             max(keep.span / 8, Self.listingIntervals.lowerBound), Self.listingIntervals.upperBound)
-        (verifyInterval, self.keep, files) = (settings.trials.least, keep, destination.store)
+        verifyInterval = settings.trials.least
+        self.keep = keep
+        files = destination.store
         status.update { $0.remote = RemoteAge() }
     }
 
@@ -78,21 +82,21 @@ final class RemoteCopy: Sendable {
     func start() {
         DispatchQueue(label: "copy").async {
             var pass: FullPass = FullPass()
-            self.repeating { try self.compare(&pass) }
+            self.runForever { try self.compare(&pass) }
         }
     }
 
     /// Starts the other threads after the first listing, which tells them what the store has.
     private func startOthers() {
-        DispatchQueue(label: "changes").async { self.repeating { try self.sendChanges() } }
+        DispatchQueue(label: "changes").async { self.runForever { try self.sendChanges() } }
         DispatchQueue(label: "heartbeats").async {
-            self.repeating {
+            self.runForever {
                 try self.copier.sendHeartbeats(self.writer.heartbeats, content: self.keep.text)
                 self.heartbeats.wait()
             }
         }
         DispatchQueue(label: "snapshots").async {
-            self.repeating {
+            self.runForever {
                 if self.state.withLock({ $0.isKnown }) { try self.copier.sendSnapshot(self.writer.recentLines()) }
                 Self.sleep(Self.pollInterval)
             }
@@ -118,7 +122,7 @@ final class RemoteCopy: Sendable {
 
     func expire(before base: Retention.Base?) { state.withLock { $0.base = base } }
 
-    private func repeating(_ work: () throws -> Void) {
+    private func runForever(_ work: () throws -> Void) {
         var pause: Duration = Self.retryPauses.lowerBound
         while true {
             do {
@@ -137,7 +141,8 @@ final class RemoteCopy: Sendable {
 
     private func sendChanges() throws {
         while arrivals.wait(timeout: .now()) == .success {}
-        let (local, start): ([BackupLine], ContinuousClock.Instant) = (try writer.recentLines(), .now)
+        let local = try writer.recentLines()
+        let start: ContinuousClock.Instant = .now
         let before: ContinuousClock.Instant = state.withLock { exchange(&$0.busyUntil, with: start + .seconds(3600)) }
         let hasSent: Bool
         do { hasSent = try copier.sendContinuation(local, isGone: writer.forget) } catch {
@@ -146,7 +151,10 @@ final class RemoteCopy: Sendable {
         }
         // Pauses for half the time of the upload, so that the removal of merged parts keeps up.
         let rest: Duration = min((.now - start) / 2, Self.longestDelay)
-        state.withLock { ($0.busyUntil, $0.hasFailed) = (hasSent ? .now + rest : before, false) }
+        state.withLock {
+            $0.busyUntil = hasSent ? .now + rest : before
+            $0.hasFailed = false
+        }
         // Another thread may be sending the same file.
         _ = arrivals.wait(timeout: .now() + .milliseconds(hasSent ? 5 : 1000))
     }
@@ -160,7 +168,8 @@ final class RemoteCopy: Sendable {
                 state.withLock { $0.isKnown = !hasFailed }
             }
             try list()
-            (hasFailed, pass) = (false, FullPass())
+            hasFailed = false
+            pass = FullPass()
         }
         do { try review() } catch { status.failed("cannot compare the histories in \(store): \(error)") }
         if pass.isDue {
@@ -179,9 +188,8 @@ final class RemoteCopy: Sendable {
         guard state.withLock({ $0.isKnown }), status.figures.completeAt != nil else { return Self.pollInterval }
         do {
             if pass.isDue {
-                let (base, local): (Retention.Base?, [BackupLine]) = (
-                    state.withLock { $0.base }, try copier.localLines()
-                )
+                let base: Retention.Base? = state.withLock { $0.base }
+                let local = try copier.localLines()
                 pass.note(local)
                 try copier.removeNeedless(before: base, local)
             } else {
@@ -197,7 +205,8 @@ final class RemoteCopy: Sendable {
 
     private func list() throws {
         report(try copier.list(), as: "is missing, or has a wrong size")
-        let (local, known): ([BackupLine], CopyState) = (try copier.localLines(), copier.state)
+        let local = try copier.localLines()
+        let known = copier.state
         let pause: Duration = max(listingInterval, Self.listingPausePerObject * (known.objects?.count ?? 0))
         let isFirst: Bool = state.withLock { state in
             state.nextListing = .now + pause
@@ -242,11 +251,13 @@ final class RemoteCopy: Sendable {
             foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
         else { return }
         state.withLock { $0.listed = nil }
-        let (local, figures) = (foreign.isEmpty ? [] : try copier.localLines(), status.figures)
+        let local = foreign.isEmpty ? [] : try copier.localLines()
+        let figures = status.figures
         let isVerified = figures.verifiedAt != nil && figures.remote?.reach?.history == local.last?.start
         let mayExpire: Bool = isVerified && state.withLock { $0.knowsKeep }
         let found = try StoreReview(of: local, among: foreign, keep: mayExpire ? keep.milliseconds : nil)
-        let (rivals, history) = (found.rivals, local.last?.start ?? 0)
+        let rivals = found.rivals
+        let history = local.last?.start ?? 0
         state.withLock { $0.expired = found.expired }
         for old in found.expired { status.log("\(old.path) has expired") }
         if let fork = found.predecessor { state.withLock { $0.predecessor = (history, fork) } }
@@ -254,7 +265,7 @@ final class RemoteCopy: Sendable {
         // A conflict must show twice: a backup that has just started may share no revision with the others yet.
         let lasting = rivals.filter { before?.contains($0.name) == true }
         if before == rivals.map(\.name) { state.withLock { $0.rivalContacts = found.rivalContacts } }
-        status.update { $0.remote?.hasStranger = !lasting.isEmpty }
+        status.update { $0.remote?.hasConflictingHistory = !lasting.isEmpty }
         for other in lasting {
             status.failed(
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
@@ -269,7 +280,8 @@ final class RemoteCopy: Sendable {
     /// Runs a verification round if one is due, and returns the pause until the next call.
     private func readBack() -> Duration {
         do {
-            let (start, remote): (ContinuousClock.Instant, RemoteAge?) = (.now, status.figures.remote)
+            let start: ContinuousClock.Instant = .now
+            let remote: RemoteAge? = status.figures.remote
             guard remote?.reach != nil, remote?.verifiedAt.map({ start - $0 >= verifyInterval }) ?? true,
                 let faulty = try copier.readBack(writer.recentLines())
             else { return Self.retryPauses.lowerBound }

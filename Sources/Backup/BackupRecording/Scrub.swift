@@ -20,11 +20,13 @@ package struct Scrub: Codable, Equatable, Sendable {
         at location: BackupLocation, advancing: Bool = true, horizon: Int64 = 0, interrupt: () throws -> Void = {}
     ) throws -> [String] {
         let sizes = try location.store.sizes().filter { BackupName.file(of: $0.key) != nil }
-        var (paths, budget) = (Set(damaged.keys), max(Self.leastBytes, sizes.values.reduce(0, +) / Self.rounds))
+        var paths = Set(damaged.keys)
+        var budget = max(Self.leastBytes, sizes.values.reduce(0, +) / Self.rounds)
         let sorted = sizes.keys.sorted()
         for path in sorted.filter({ $0 > cursor }) + sorted.filter({ $0 <= cursor }) where advancing && budget > 0 {
             paths.insert(path)
-            (cursor, budget) = (path, budget - sizes[path, default: 0])
+            cursor = path
+            budget -= sizes[path, default: 0]
         }
         for path in paths {
             do {

@@ -86,7 +86,10 @@ struct SnapshotSchedule: Sendable {
         let start: ContinuousClock.Instant = .now
         do {
             let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
-            status.update { ($0.verifiedAt, $0.verifyInterval) = (.now, settings.trials.interval(after: .now - start)) }
+            status.update {
+                $0.verifiedAt = .now
+                $0.verifyInterval = settings.trials.interval(after: .now - start)
+            }
             status.log("verified that revision \(revision) restores")
             return verifyInterval
         } catch let damage as BackupDamage {
@@ -111,7 +114,8 @@ struct SnapshotSchedule: Sendable {
         guard let history = await recorder.history else { return }
         status.update { $0.isTakingSnapshot = true }
         let start: ContinuousClock.Instant = .now
-        var (waited, hasFailed): (Duration, Bool) = (.zero, true)
+        var waited: Duration = .zero
+        var hasFailed = true
         defer { rest(after: .now - start - waited, hasFailed: hasFailed) }
         // The first change of users in an interval gets a snapshot, since older releases read no users from marks.
         // Further ones keep only the mark file, so that they do not fill the disk.
@@ -170,16 +174,19 @@ struct SnapshotSchedule: Sendable {
         }
         // A snapshot that is ahead of the change files could hold writes that a revert of the cluster then undoes.
         waited = try await ContinuousClock().measure { try await waitUntilDurable(revision) }
-        (position.revision, position.checksums, position.users) = (revision, [], users)
+        position.revision = revision
+        position.checksums = []
+        position.users = users
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         position.usersChecksum = state.usersChecksum
         if !position.isJudged {
-            position = try await judging(file, at: position)
-            await recorder.recordVerdict(of: position)
+            position = try await checkingLineage(file, at: position)
+            await recorder.recordLineage(of: position)
         }
         (position.time, position.runTime, position.steps) = arrival
         let link: ChainLink = try await recorder.mark((file.tail, arrival.time), with: state, asking: source)
-        (position.chain, position.usersCheck) = (link.after, await recorder.durable.usersCheck)
+        position.chain = link.after
+        position.usersCheck = await recorder.durable.usersCheck
         var header: BackupHeader = BackupHeader(
             .snapshot, history: history, from: revision, to: position, contentBytes: file.byteCount)
         header.chainBefore = link.before
@@ -188,10 +195,11 @@ struct SnapshotSchedule: Sendable {
 
     /// Compares the snapshot with the earlier histories. If that fails, or the store cannot be listed, the snapshot is
     /// stored all the same, and the next one is compared.
-    private func judging(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
+    private func checkingLineage(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
         let foreign: [BackupLine]? = copy == nil ? [] : try await copy?.foreignLines()
         let result: BackupPosition = try await blocking { interrupt in
-            var (restore, result) = (BackupRestore(writer.location), position)
+            var restore = BackupRestore(writer.location)
+            var result = position
             restore.interrupt = interrupt
             do {
                 try result.judge(after: writer.location.lines(), foreign ?? []) {

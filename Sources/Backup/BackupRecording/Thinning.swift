@@ -17,7 +17,10 @@ package struct Thinning: Sendable {
     private var sound: [BackupName: Int64] = [:]
 
     /// - Parameter span: the longest time between two snapshots that stay, in milliseconds.
-    package init(keeping newest: Int, span: Int64) { (self.newest, self.span) = (newest, span) }
+    package init(keeping newest: Int, span: Int64) {
+        self.newest = newest
+        self.span = span
+    }
 
     /// - Parameter lines: all timelines of the directory.
     /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot after a damaged
@@ -28,7 +31,8 @@ package struct Thinning: Sendable {
         let all: [BackupName] = lines.flatMap(\.snapshots)
         let young: Set<BackupName> = Set(all.suffix(newest))
         staying.formIntersection(all)
-        var (removed, damaged): (Int, [BackupDamage]) = (0, [])
+        var removed = 0
+        var damaged: [BackupDamage] = []
         // Forks are not thinned: they share files, but need different snapshots.
         for line in lines where line.isLinked && lines.count(where: { $0.chain.first == line.chain.first }) == 1 {
             guard var base = line.snapshots.first else { continue }
@@ -55,11 +59,11 @@ package struct Thinning: Sendable {
         guard (0..<span).contains(snapshot.time - base.time), let files = line.files(from: base, toMark: snapshot.link),
             let mark = files.last, try MarkedState(reading: line.open(mark)) != nil
         else { return false }
-        var room: Int64 = max(Self.leastBytes, try soundBytes(of: base, in: line, interrupt))
+        var headroom: Int64 = max(Self.leastBytes, try soundBytes(of: base, in: line, interrupt))
         for file in files {
             let bytes: Int64 = try soundBytes(of: file, in: line, interrupt)
-            if file.kind == .changes { room -= bytes }
-            if room <= 0 { return false }
+            if file.kind == .changes { headroom -= bytes }
+            if headroom <= 0 { return false }
         }
         return true
     }

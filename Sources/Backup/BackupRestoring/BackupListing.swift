@@ -75,10 +75,11 @@ package struct BackupListing {
                 withoutSnapshot.append(listed.history)
             }
             steps += listed.steps.filter { !steps.contains($0) }
-            var (line, found): (BackupLine, [Stretch]) = (listed, [])
+            var line = listed
+            var found: [Stretch] = []
             for snapshot in listed.snapshots { try add(snapshot, of: &line, to: &found, verifying: verifying) }
             stretches += found
-            if verifying { try verifyTies(of: listed) }
+            if verifying { try verifyRemainingFiles(of: listed) }
         }
         if verifying, !stretches.isEmpty, let reason = try Self.obstacle(toNewestAt: location) {
             note("the newest state is in doubt: \(reason)")
@@ -98,7 +99,7 @@ package struct BackupListing {
     }
 
     /// Reads what no restore does: marks, steps, and the changes before the first snapshot.
-    private mutating func verifyTies(of line: BackupLine) throws {
+    private mutating func verifyRemainingFiles(of line: BackupLine) throws {
         let first: Int64 = line.snapshots.first?.revision ?? .max
         for file in line.chain where file.kind != .snapshot && (file.kind != .changes || file.revision <= first) {
             do {

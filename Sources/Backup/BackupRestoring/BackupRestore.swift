@@ -58,7 +58,8 @@ package struct BackupRestore {
     /// - Throws: `RestoreRefusal` if the members could come to different states, or clients miss the new writes.
     private func plan(_ restore: Restore, _ warn: (String) -> Void) throws -> (RestoreChoice, Restore) {
         let hasPeers: Bool = try restore.newCluster().members.count > 1
-        let (choice, all): (RestoreChoice, [BackupLine])
+        let choice: RestoreChoice
+        let all: [BackupLine]
         do {
             (choice, all) = try choose(warn)
             if hasPeers, target == .newest { throw refusalOfTheNewest(choice) }
@@ -69,7 +70,8 @@ package struct BackupRestore {
             }
             throw refusal
         }
-        let (revision, known): (Int64, Int64) = (choice.head.revision, Self.lastRevision(in: all))
+        let revision = choice.head.revision
+        let known = Self.lastRevision(in: all)
         let bump: UInt64 = Self.bump(of: revision, above: known)
         func refusal(_ reason: String) -> RestoreRefusal {
             var refusal: RestoreRefusal = RestoreRefusal(reason, offering: [])

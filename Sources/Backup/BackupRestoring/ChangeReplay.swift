@@ -23,7 +23,8 @@ struct ChangeReplay {
         var options: Database.Options = Database.Options()
         options.mapCapacity = DatabaseFile.mapCapacity(for: try LinuxDisk().open(path, .read).size())
         // Nobody uses the file before the restore has synced it.
-        (options.noSync, options.vacuumBytes) = (true, 0)
+        options.noSync = true
+        options.vacuumBytes = 0
         database = try Database.open(path, on: LinuxDisk(), options: options)
         revision = try database.revision()
     }
@@ -52,7 +53,9 @@ struct ChangeReplay {
     ///   the changes nor the snapshot know.
     mutating func finish(_ point: inout RestoredPoint, fallbackSeconds: Int64, lookUp: () -> [Int64: Int64]) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
-        var (unknown, inferred, checksum): (Int, Int, CRC32C) = (0, 0, CRC32C())
+        var unknown = 0
+        var inferred = 0
+        var checksum = CRC32C()
         var later: [Int64: Int64]?
         try commit { transaction in
             let bucket: WritableBucket = try transaction.createBucketIfMissing(BackendBucket.lease.nameBytes)
@@ -68,7 +71,9 @@ struct ChangeReplay {
                 try bucket.put(key, row)
             }
         }
-        (point.unknownLeases, point.inferredLeases, point.leaseChecksum) = (unknown, inferred, checksum.value)
+        point.unknownLeases = unknown
+        point.inferredLeases = inferred
+        point.leaseChecksum = checksum.value
     }
 
     func close() { try? database.close() }

@@ -52,14 +52,16 @@ package struct FormerHistories {
         } catch {
             throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
-        let (head, ends) = (choice.head, try lines.map(LineEnd.init))
+        let head = choice.head
+        let ends = try lines.map(LineEnd.init)
         var kept = [head.line, newest.line]
         // A backup whose snapshots fail records only that the users changed. A replica may have their only copy.
         if newest.users != nil { kept += choice.replicas.map(\.line) }
         let outdated = try head.outdated(among: ends, before: horizon).map(\.line)
         let witnesses = try head.witnesses(among: ends)
         for end in ends where !kept.contains(where: end.line.isSame) {
-            let (line, isNamed) = (end.line, names.contains(where: end.line.answers))
+            let line = end.line
+            let isNamed = names.contains(where: end.line.answers)
             if isNamed,
                 line.heartbeats.contains(where: { beat in beat.isFresh(at: now) && !rest.contains { $0.has(beat) } })
             {
@@ -122,7 +124,7 @@ extension LineEnd {
         return try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
             .map { former in
                 let first = try own.first { try $0.showsRestore(of: former, among: ends) }
-                let witness = try first ?? inheritor(against: former, among: ends) ?? heir(of: former, among: ends)
+                let witness = try first ?? inheritor(against: former, among: ends) ?? successor(of: former, among: ends)
                 return (witness.line, former.line)
             }
     }
@@ -136,7 +138,7 @@ extension LineEnd {
         guard try position?.isJudged == true || hasPredecessor(other) || agrees(with: other) == true else {
             return false
         }
-        return try carriesOn(other) && heir(of: other, among: ends).carriesOn(other)
+        return try carriesOn(other) && successor(of: other, among: ends).carriesOn(other)
             && inheritor(against: other, among: ends) == nil
     }
 
@@ -144,7 +146,7 @@ extension LineEnd {
     /// and its heir's start. The history that recorded that origin may have expired.
     private func inheritor(against other: LineEnd, among ends: [LineEnd]) throws -> LineEnd? {
         guard origin.history != other.origin.history else { return nil }
-        let start = try heir(of: other, among: ends).line.start
+        let start = try successor(of: other, among: ends).line.start
         return try ends.first { end in
             guard other.line.lastContact < end.origin.history, end.origin.history < min(start, end.line.start) else {
                 return false

@@ -27,7 +27,10 @@ package struct LineEnd {
 
     package init(_ line: BackupLine) throws {
         let end = try line.lastPosition()
-        (self.line, position, revision, time) = (line, end, line.lastRevision, line.confirmedTime)
+        self.line = line
+        position = end
+        revision = line.lastRevision
+        time = line.confirmedTime
         if let end, end.origin.history > 0 {
             origin = end.origin
         } else {
@@ -60,20 +63,23 @@ package struct LineEnd {
 
     /// Whether this timeline's cluster replaces the other, as its heir sees that.
     func replaces(_ other: LineEnd, among ends: [LineEnd], now: Int64? = nil) throws -> Bool {
-        let heir = try heir(of: other, among: ends)
-        if try heir.succession(of: other, now: now) != nil { return true }
+        let successor = try successor(of: other, among: ends)
+        if try successor.succession(of: other, now: now) != nil { return true }
         // An inherited origin outlasts its history, and shows a restore that the heir came too late to see.
-        guard origin.isRestored, origin.history < heir.origin.history, !heir.origin.isUnrelated, !heir.hasRival(other)
+        guard origin.isRestored, origin.history < successor.origin.history, !successor.origin.isUnrelated,
+            !successor.hasRecordedConflict(other)
         else { return false }
-        return try [self, heir].allSatisfy { try $0.succession(of: other, now: now, isRestored: true) == .branches }
+        return try [self, successor].allSatisfy {
+            try $0.succession(of: other, now: now, isRestored: true) == .branches
+        }
     }
 
     /// The history of this timeline's cluster that has found the other in conflict, or else the first after the other's
     /// end. Only that one saw how the cluster came back: by the time of a later one, it may have overtaken the other.
-    func heir(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
+    func successor(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
         guard origin.history != other.origin.history else { return self }
         let next = ends.filter { other.line.lastContact < $0.line.start && $0.line.start < line.start }
-        return try (ends.filter { $0.hasRival(other) } + next).first(where: sharesCluster) ?? self
+        return try (ends.filter { $0.hasRecordedConflict(other) } + next).first(where: sharesCluster) ?? self
     }
 
     /// Whether this timeline extends or resumes the other.
@@ -84,7 +90,7 @@ package struct LineEnd {
     }
 
     /// Whether the writer has recorded a conflict with the other. The files that showed it expire.
-    private func hasRival(_ other: LineEnd) -> Bool {
+    private func hasRecordedConflict(_ other: LineEnd) -> Bool {
         let recorded = [position, line.heartbeats.last?.position].compactMap { $0?.rivals }.filter { $0.upperBound > 0 }
         return line.start != other.line.start && recorded.contains { $0.contains(other.line.lastContact) }
     }
@@ -93,12 +99,13 @@ package struct LineEnd {
     func succession(of other: LineEnd, now: Int64? = nil, isRestored: Bool = false) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
         if try forks(after: other) { return .branches }
-        let (agreement, isSame) = (try agrees(with: other), isSameCluster(as: other))
-        if agreement == true, isSame { return try !hasRival(other) && extends(other) ? .extends : nil }
+        let agreement = try agrees(with: other)
+        let isSame = isSameCluster(as: other)
+        if agreement == true, isSame { return try !hasRecordedConflict(other) && extends(other) ? .extends : nil }
         guard line.start != other.line.start, let position else { return nil }
         // Compaction, expiry and encryption hide checksums. Then only a fact can tell two clusters apart.
         let mayBeSame =
-            agreement == nil && isSame && !hasRival(other) && !differsAtOrigin(from: other)
+            agreement == nil && isSame && !hasRecordedConflict(other) && !differsAtOrigin(from: other)
             && !other.differsAtOrigin(from: self)
         let overlaps = line.chain.first?.revisionBefore ?? .max <= other.line.lastRevision
         guard beganAfter(other) else {
@@ -150,7 +157,8 @@ package struct LineEnd {
     }
 
     func agrees(with other: LineEnd) throws -> Bool? {
-        let (shared, last) = (min(revision, other.revision), min(line.lastRevision, other.line.lastRevision))
+        let shared = min(revision, other.revision)
+        let last = min(line.lastRevision, other.line.lastRevision)
         if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
         // Of an encrypted timeline only the heartbeat has a checksum. An equal one says nothing about later writes.
         let known = min(position?.revision ?? last, other.position?.revision ?? last)
@@ -162,7 +170,8 @@ package struct LineEnd {
         guard origin == position?.origin, other.origin == other.position?.origin, origin.history != other.origin.history
         else { return false }
         if origin.isUnrelated { return other.origin.history < origin.history && !other.origin.isUnrelated }
-        let (before, after) = (origin.history - Heartbeat.timeout, origin.history + Heartbeat.timeout)
+        let before = origin.history - Heartbeat.timeout
+        let after = origin.history + Heartbeat.timeout
         return other.line.chain.contains { $0.time < before && $0.revision > origin.revision }
             || (other.line.lastRevision < origin.revision && other.line.lastContact > after)
     }

@@ -27,7 +27,10 @@ package struct RestoredPoint {
     var leaseChecksum: UInt32 = 0
 
     init(_ snapshot: BackupName, of line: BackupLine) {
-        (self.line, self.snapshot, revision, time) = (line, snapshot, snapshot.revision, snapshot.time)
+        self.line = line
+        self.snapshot = snapshot
+        revision = snapshot.revision
+        time = snapshot.time
     }
 }
 
@@ -85,7 +88,8 @@ extension RestoreChoice {
         apply: (StoredChanges.Change, StoredChanges) throws -> Void
     ) throws {
         // A snapshot can arrive before its last changes, and the leases of its mark fit only its own keys.
-        let (base, target) = (point.revision, max(head.revision, point.marked?.revision ?? 0))
+        let base = point.revision
+        let target = max(head.revision, point.marked?.revision ?? 0)
         // A replica that stands in for a damaged file may end before the target.
         for var line in [point.line, head.line] where point.revision < target {
             try line.forEachFile(after: point.revision) { file in
@@ -95,7 +99,9 @@ extension RestoreChoice {
                     try interrupt()
                     for change in section.changes where wanted.contains(change.revision.main) {
                         try apply(change, section)
-                        (next.revision, next.time, next.changes) = (change.revision.main, change.time, next.changes + 1)
+                        next.revision = change.revision.main
+                        next.time = change.time
+                        next.changes += 1
                     }
                     for stored in section.revisions where wanted.contains(stored.revision) {
                         next.chain = ChainLink.extend(next.chain, by: UInt64(stored.checksum))

@@ -7,9 +7,12 @@ extension RestoreChoice {
     static func end(at time: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void) throws
         -> LineEnd
     {
-        var (ends, watching, unknown) = ([LineEnd](), [LineEnd](), "that time has expired, or was not recorded")
+        var ends = [LineEnd]()
+        var watching = [LineEnd]()
+        var unknown = "that time has expired, or was not recorded"
         for var end in all {
-            let (line, moments) = (end.line, end.line.moments(at: time))
+            let line = end.line
+            let moments = end.line.moments(at: time)
             // A history's name is ahead of its clock if an earlier history of its directory ended later.
             let isRepeated = !moments.isEmpty && line.start > time && ends.contains { time <= $0.line.endTime }
             guard moments.count <= 1, !isRepeated else {
@@ -17,7 +20,9 @@ extension RestoreChoice {
             }
             guard let moment = moments.first, !line.lacksClockStep else { continue }
             let found = try line.state(at: moment)
-            (end.moment, end.revision, end.time) = (moment, found.revision, end.time <= time ? end.time : found.time)
+            end.moment = moment
+            end.revision = found.revision
+            end.time = end.time <= time ? end.time : found.time
             ends.append(end)
             if let damage = found.damage { unknown = "\(damage)" } else if found.isCertain { watching.append(end) }
         }

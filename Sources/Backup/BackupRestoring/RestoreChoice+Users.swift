@@ -25,7 +25,9 @@ extension RestoreChoice {
         var lender = source
         for replica in replicas where try found < wanted && Self.users(at: replica) == wanted {
             guard let state = try Self.mark(of: wanted, in: replica) else { continue }
-            (point.users, found, lender) = (state, wanted, replica)
+            point.users = state
+            found = wanted
+            lender = replica
         }
         let loss = "they changed, and no snapshot has those of the target"
         if found < wanted { return loss }
@@ -72,7 +74,8 @@ extension RestoreChoice {
     private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
         -> String?
     {
-        let (line, used) = (head.line, try Self.usersChecksum(of: point))
+        let line = head.line
+        let used = try Self.usersChecksum(of: point)
         let isFromReplica = !lender.line.isSame(as: line)
         guard used != nil || isFromReplica else { return nil }
         let included = line.chain.count(where: head.includes)
@@ -155,7 +158,8 @@ extension RestoreChoice {
 
     /// If a timeline had no answer about the users at the target, its next answer or snapshot must show no change.
     private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
-        var (missed, answer): ([BackupPosition], BackupPosition?) = ([], nil)
+        var missed: [BackupPosition] = []
+        var answer: BackupPosition?
         for file in end.line.chain[(end.lastFile ?? 0)...] {
             guard let position = try end.line.header(file)?.position else { continue }
             if position.usersCheck == .unsupported {

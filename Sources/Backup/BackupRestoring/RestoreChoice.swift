@@ -34,7 +34,11 @@ package struct RestoreChoice {
     private(set) var linesOfCluster: [BackupLine] = []
 
     /// The newest state of one timeline.
-    init(_ end: LineEnd) { (head, replicas, sources) = (end, [end], [end]) }
+    init(_ end: LineEnd) {
+        head = end
+        replicas = [end]
+        sources = [end]
+    }
 
     /// - Parameter name: the value of `--history`.
     /// - Throws: `RestoreRefusal`.
@@ -50,7 +54,8 @@ package struct RestoreChoice {
             self.init(try Self.end(with: revision, among: named, isNamed: name != nil, now: now))
         case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
-        let (head, whole) = (head, try LineEnd(head.line))
+        let head = self.head
+        let whole = try LineEnd(head.line)
         linesOfCluster = all.filter { $0.position?.clusterID == head.position?.clusterID }.map(\.line)
         for other in all where !other.line.isSame(as: head.line) {
             // A backup for another key may have died before a heartbeat with the checksum of its last revision.
@@ -82,7 +87,8 @@ package struct RestoreChoice {
     package static func make(
         _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
     ) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
-        var (attempt, listed) = (1, [[BackupName]]())
+        var attempt = 1
+        var listed = [[BackupName]]()
         var refusal: RestoreRefusal?
         while true {
             let lines: [BackupLine] = try location.lines { target.mayLie(in: $0) }
@@ -93,7 +99,9 @@ package struct RestoreChoice {
             do {
                 return (try RestoreChoice(target, named: name, among: lines, now: now, warn), lines)
             } catch let error as RestoreRefusal where attempt < attempts {
-                (attempt, listed, refusal) = (attempt + 1, lines.map(\.files), error)
+                attempt += 1
+                listed = lines.map(\.files)
+                refusal = error
             }
         }
     }

@@ -14,7 +14,8 @@ package struct StoreReview {
     /// - Parameter keep: `--keep` in milliseconds; nil while the store lacks a verified snapshot of this backup.
     package init(of local: [BackupLine], among foreign: [BackupLine], keep: Int64?) throws {
         guard let newest = local.last, !foreign.isEmpty else { return }
-        let (own, others) = (try LineEnd(newest), try foreign.map(LineEnd.init).filter { $0.position != nil })
+        let own = try LineEnd(newest)
+        let others = try foreign.map(LineEnd.init).filter { $0.position != nil }
         let ends = try (others + local.map(LineEnd.init)).sorted { $0.line.start < $1.line.start }
         let current = try LineEnd.current(among: ends).filter {
             try $0.revision > own.revision || !own.isReplica(of: $0)
@@ -37,8 +38,12 @@ package struct StoreReview {
         // `--keep` counts only the time in which a backup has recorded, by a clock that was not set.
         var horizon = newest.lastContact
         for line in ends.map(\.line).sorted(by: { $0.lastContact > $1.lastContact }) where left > 0 {
-            let (first, last) = (line.steps.last?.to ?? line.firstTime, min(horizon, line.lastContact))
-            if first < last { (horizon, left) = (max(first, last - left), left - (last - first)) }
+            let first = line.steps.last?.to ?? line.firstTime
+            let last = min(horizon, line.lastContact)
+            if first < last {
+                horizon = max(first, last - left)
+                left -= last - first
+            }
         }
         // The histories of one directory have one origin. Writers up to 0.3.0 have no heartbeat to show their end.
         let living = others.filter {

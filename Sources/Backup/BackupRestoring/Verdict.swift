@@ -18,7 +18,8 @@ extension BackupPosition {
         after local: [BackupLine], _ foreign: [BackupLine], contradicts: (LineEnd, _ fork: Int64?) throws -> Bool
     ) throws {
         let own = try local.last { $0.start >= origin.history }.map(LineEnd.init)
-        let (first, start) = (origin, own?.line.start ?? origin.history)
+        let first = origin
+        let start = own?.line.start ?? origin.history
         let present = BackupOrigin(history: start, revision: revision, raftIndex: raftIndex)
         func ends(_ lines: [BackupLine], before time: Int64) throws -> [LineEnd] {
             try lines.filter { $0.start < time && !$0.snapshots.isEmpty }.map(LineEnd.init)
@@ -41,12 +42,14 @@ extension BackupPosition {
                 && end.time + LineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
         }
         // A verdict covers the histories that had ended when its own began. Without one, they are compared here.
-        var (covered, step) = (Int64.min, first)
+        var covered = Int64.min
+        var step = first
         while !wentBack, let previous = ours.last(where: { $0.origin.history < origin.history }),
             follows(previous, at: origin)
         {
             if try isContradicted(previous) { return origin = origin.unrelated }
-            (origin, step) = (previous.origin, previous.origin)
+            origin = previous.origin
+            step = previous.origin
             if previous.position?.isJudged == true { covered = max(covered, previous.line.start) }
         }
         // A history of 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. This throws for it.
@@ -61,8 +64,8 @@ extension BackupPosition {
         }
         // A cluster may be restored from any earlier history, also after a later one has contradicted that.
         let sources = !hasFormer && first.isRestored ? theirs + ours : []
-        let isStranger = try sources.reversed().allSatisfy { try isContradicted($0, upTo: first.restoredRevision) }
-        if isStranger, !sources.isEmpty { origin = first.unrelated }
+        let contradictsAll = try sources.reversed().allSatisfy { try isContradicted($0, upTo: first.restoredRevision) }
+        if contradictsAll, !sources.isEmpty { origin = first.unrelated }
     }
 
     /// Whether a cluster can have come from a timeline's end to `start` by writes alone.
@@ -88,7 +91,8 @@ extension BackupRestore {
         let isEncrypted = end.line.allPaths.contains { $0.hasSuffix(BackupName.encrypted) }
         let earlier = Result { isEncrypted ? nil : try restoreSoundKeys(of: end, at: restored) }
         let reached = (try? earlier.get()) ?? 0
-        var (rows, lastWrite) = ([Revision: Digest](), [UInt8]())
+        var rows = [Revision: Digest]()
+        var lastWrite = [UInt8]()
         // The keys that must have existed at the timeline's end, with their last writes in the database and there.
         var survivors: [Digest: (ours: Write, theirs: Write?)] = [:]
         let compacted = try forEachRow(in: path) { key, write, row in
@@ -130,7 +134,8 @@ extension BackupRestore {
         guard var cursor = try version.bucket(BackendBucket.key.nameBytes)?.cursor() else { return 0 }
         while try cursor.isValid ? cursor.next() : cursor.first() {
             try interrupt()
-            let (name, row) = (cursor.key, cursor.value)
+            let name = cursor.key
+            let row = cursor.value
             // A revision bump leaves an empty row.
             guard !row.isEmpty, let place = RowKey(name.span.bytes) else { continue }
             let stored = try StoredKeyValue(decoding: row.span)

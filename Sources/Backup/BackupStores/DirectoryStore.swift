@@ -48,7 +48,8 @@ package struct DirectoryStore: FileStore {
     }
 
     package func write(_ source: any ByteSource, size: Int64, to path: String) throws {
-        let (disk, target): (LinuxDisk, String) = (LinuxDisk(), "\(name)/\(path)")
+        let disk = LinuxDisk()
+        let target = "\(name)/\(path)"
         // Not the store itself: it may be a file system that has been unmounted.
         guard try disk.exists(name) else { throw OperationError("\(name) does not exist") }
         guard !wasMountPoint || disk.isMountPoint(name + "/.") else { throw OperationError("\(name) is not mounted") }

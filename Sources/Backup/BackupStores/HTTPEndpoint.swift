@@ -15,7 +15,9 @@ struct HTTPEndpoint: Sendable {
     init(service: String, region: String) {
         let domain: String =
             region.hasPrefix("cn-") ? "amazonaws.com.cn" : region.hasPrefix("eusc-") ? "amazonaws.eu" : "amazonaws.com"
-        (scheme, host, path) = ("https", "\(service).\(region).\(domain)", "")
+        scheme = "https"
+        host = "\(service).\(region).\(domain)"
+        path = ""
     }
 
     /// The endpoint in the first of these variables that is set; nil if none is.
@@ -24,11 +26,16 @@ struct HTTPEndpoint: Sendable {
         guard let (origin, parts) = Self.split(text), parts.query == nil else {
             throw OperationError("\(name) must be such as \(example)")
         }
-        (scheme, host) = (origin.scheme, origin.host)
+        scheme = origin.scheme
+        host = origin.host
         path = parts.percentEncodedPath.split(separator: "/").map { "/" + $0 }.joined()
     }
 
-    private init(scheme: String, host: String) { (self.scheme, self.host, path) = (scheme, host, "") }
+    private init(scheme: String, host: String) {
+        self.scheme = scheme
+        self.host = host
+        path = ""
+    }
 
     /// - Returns: the scheme and the host alone, and all parts; nil unless the text is a URL of HTTP without a user.
     static func split(_ text: String) -> (origin: HTTPEndpoint, parts: URLComponents)? {

@@ -33,7 +33,8 @@ package final class HTTPTransport: Sendable {
         /// - Parameter tls: nil for a host without TLS.
         init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration, tls: ClientTLS?) throws {
             var options: HTTPClient.Configuration = options
-            let (host, port): (String, Int) = (request.host.filter { !"[]".contains($0) }, request.port)
+            let host = request.host.filter { !"[]".contains($0) }
+            let port = request.port
             // Now, since a connection that waited for the files would pass bytes without TLS to the HTTP decoder.
             try tls?.ready(on: MultiThreadedEventLoopGroup.singleton.next()).wait()
             // The library sends no request on a connection before this has succeeded.
@@ -75,7 +76,8 @@ package final class HTTPTransport: Sendable {
             redirectConfiguration: .disallow, timeout: HTTPClient.Configuration.Timeout(connect: .seconds(10)))
         options.connectionPool.retryConnectionEstablishment = false
         // AWS closes a connection after some 20 idle seconds. One of HTTP/2 would be kept although it is silent.
-        (options.connectionPool.idleTimeout, options.httpVersion) = (.seconds(10), .http1Only)
+        options.connectionPool.idleTimeout = .seconds(10)
+        options.httpVersion = .http1Only
         self.options = options
     }
 
@@ -129,7 +131,8 @@ package final class HTTPTransport: Sendable {
             exchange.noteProgress()
             let task: HTTPClient.Task<Void> = route.client.execute(
                 request: request.useTLS ? try Self.withoutTLS(request) : request, delegate: exchange)
-            let (start, ended): (ContinuousClock.Instant, DispatchSemaphore) = (.now, DispatchSemaphore(value: 0))
+            let start: ContinuousClock.Instant = .now
+            let ended = DispatchSemaphore(value: 0)
             task.futureResult.whenComplete { _ in ended.signal() }
             while ended.wait(timeout: .now() + .milliseconds(250)) == .timedOut {
                 let isSilent: Bool = .now - exchange.lastProgress >= silence
@@ -186,7 +189,8 @@ private final class Exchange: HTTPClientResponseDelegate {
         noteProgress()
         let announced: Int = head.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
         received.withLock { answer in
-            (answer.status, answer.headers) = (head.status.code, head.headers)
+            answer.status = head.status.code
+            answer.headers = head.headers
             answer.body.reserveCapacity(min(announced, answerBytes))
         }
         return task.eventLoop.makeSucceededVoidFuture()

@@ -17,9 +17,9 @@ struct S3Refusal: StoreFailure, CustomStringConvertible {
     let reason: String
 
     var description: String { "\(place): \(reason)" }
-    var isPassing: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.passing.contains(code) }
-    var isLasting: Bool { !isPassing && status < 500 }
-    private static let passing: Set<String> = [
+    var isTransient: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.transientCodes.contains(code) }
+    var isLasting: Bool { !isTransient && status < 500 }
+    private static let transientCodes: Set<String> = [
         "RequestTimeout", "SlowDown", "InternalError", "OperationAborted", "ThrottlingException",
         "KMS.ThrottlingException",
     ]
@@ -44,7 +44,7 @@ final class S3Requests: Sendable {
     }
 
     /// A failed attempt that is worth another.
-    private struct Setback {
+    private struct RetryableFailure {
         /// What is thrown after the last attempt.
         let error: any Error
         /// Without the object's name, so that the log shows a lasting trouble once.
@@ -55,7 +55,7 @@ final class S3Requests: Sendable {
 
     private enum Outcome {
         case answered(HTTPAnswer)
-        case failed(Setback)
+        case failed(RetryableFailure)
     }
 
     /// The most that an answer may have.
@@ -65,7 +65,7 @@ final class S3Requests: Sendable {
     private static let leastResumedBytes: Int = 64 << 10
 
     let settings: S3Settings
-    private let patience: S3Patience
+    private let timeouts: S3Patience
     private let clock: any Platform.Clock
     private let warn: @Sendable (String) -> Void
     private let transport: HTTPTransport
@@ -75,14 +75,17 @@ final class S3Requests: Sendable {
     private let hasServed: Atomic<Bool> = Atomic(false)
 
     init(
-        _ settings: S3Settings, patience: S3Patience, clock: any Platform.Clock,
+        _ settings: S3Settings, timeouts: S3Patience, clock: any Platform.Clock,
         warn: @escaping @Sendable (String) -> Void
     ) throws {
         let transport: HTTPTransport = try HTTPTransport(environment: settings.trust, usesTLS: settings.usesTLS)
-        (self.settings, self.patience, self.clock, self.warn) = (settings, patience, clock, warn)
+        self.settings = settings
+        self.timeouts = timeouts
+        self.clock = clock
+        self.warn = warn
         self.transport = transport
         learnt = Mutex(Corrections(region: settings.region))
-        let client: ProviderClient = ProviderClient(transport: transport, clock: clock, limit: patience.provider)
+        let client: ProviderClient = ProviderClient(transport: transport, clock: clock, limit: timeouts.provider)
         supply = CredentialSupply(settings.credentialSource, client: client, warn: warn)
     }
 
@@ -101,11 +104,11 @@ final class S3Requests: Sendable {
         for number in 1... {
             switch try attempt(request, number: number) {
             case .answered(let answer): return answer
-            case .failed(let setback):
-                guard number < Self.leastAttempts || .now - start < setback.allowed else { throw setback.error }
-                if .now - start >= patience.unreported, reported != setback.reason {
-                    warn("\(settings.url): \(setback.reason); trying again")
-                    reported = setback.reason
+            case .failed(let failure):
+                guard number < Self.leastAttempts || .now - start < failure.allowed else { throw failure.error }
+                if .now - start >= timeouts.unreported, reported != failure.reason {
+                    warn("\(settings.url): \(failure.reason); trying again")
+                    reported = failure.reason
                 }
                 usleep(UInt32.random(in: 50_000...(200_000 << min(number, 4))))
             }
@@ -122,11 +125,11 @@ final class S3Requests: Sendable {
             do { return try send(.PUT, key, query: ["partNumber": "\(number)", "uploadId": upload], body: part) } catch
             {
                 let refusal: S3Refusal? = error as? S3Refusal
-                if refusal?.isPassing == false { refusals += 1 }
-                guard refusal?.code != "NoSuchUpload", refusals < Self.leastAttempts, .now - start < patience.part
+                if refusal?.isTransient == false { refusals += 1 }
+                guard refusal?.code != "NoSuchUpload", refusals < Self.leastAttempts, .now - start < timeouts.part
                 else { throw error }
                 warn("\(error); the upload goes on with part \(number)")
-                usleep(UInt32(min(patience.busy / 30, .seconds(1)) / .microseconds(1)))
+                usleep(UInt32(min(timeouts.busy / 30, .seconds(1)) / .microseconds(1)))
             }
         }
     }
@@ -135,7 +138,7 @@ final class S3Requests: Sendable {
     private func attempt(_ request: Request, number: Int) throws -> Outcome {
         let credentials: S3Settings.Credentials
         do { credentials = try supply.current() } catch {
-            return .failed(setback("\(error)", isKnown: hasServed.load(ordering: .relaxed)))
+            return .failed(retryableFailure("\(error)", isKnown: hasServed.load(ordering: .relaxed)))
         }
         let used: Corrections = learnt.withLock { $0 }
         let (url, headers): (String, [String: String]) = signed(request, with: credentials, used)
@@ -149,7 +152,7 @@ final class S3Requests: Sendable {
             let host: String = settings.address(in: used.region).host
             guard error.partial.status == 206, error.partial.body.count >= Self.leastResumedBytes else {
                 let isKnown: Bool = hasAnswered.load(ordering: .relaxed)
-                return .failed(setback("no answer from \(host): \(error)", isKnown: isKnown))
+                return .failed(retryableFailure("no answer from \(host): \(error)", isKnown: isKnown))
             }
             warn("\(settings.url): an answer from \(host) breaks off: \(error); asking for the rest")
             return .answered(error.partial)
@@ -165,27 +168,27 @@ final class S3Requests: Sendable {
         let isCorrected: Bool = learn(from: answer) != used
         if let failure = supply.refused(credentials, with: refusal) {
             let rejection: S3Refusal = S3Refusal(status: answer.status, code: "", place: settings.url, reason: failure)
-            let allowed: Duration = hasServed.load(ordering: .relaxed) ? patience.busy : patience.unknown
-            return .failed(Setback(error: rejection, reason: failure, allowed: allowed))
+            let allowed: Duration = hasServed.load(ordering: .relaxed) ? timeouts.busy : timeouts.unknown
+            return .failed(RetryableFailure(error: rejection, reason: failure, allowed: allowed))
         }
-        guard refusal.isPassing || isCorrected else { throw refusal }
-        let allowed: Duration = refusal.isPassing ? patience.busy : .zero
-        return .failed(Setback(error: refusal, reason: refusal.reason, allowed: allowed))
+        guard refusal.isTransient || isCorrected else { throw refusal }
+        let allowed: Duration = refusal.isTransient ? timeouts.busy : .zero
+        return .failed(RetryableFailure(error: refusal, reason: refusal.reason, allowed: allowed))
     }
 
     /// - Parameter isKnown: whether the step that has failed has worked before.
-    private func setback(_ reason: String, isKnown: Bool) -> Setback {
-        Setback(
+    private func retryableFailure(_ reason: String, isKnown: Bool) -> RetryableFailure {
+        RetryableFailure(
             error: OperationError("\(settings.url): \(reason)"), reason: reason,
-            allowed: isKnown ? patience.busy : patience.unknown)
+            allowed: isKnown ? timeouts.busy : timeouts.unknown)
     }
 
     private func limits(of request: Request, attempt: Int) -> (silence: Duration, whole: Duration) {
         let whole: Duration =
-            patience.silence + .seconds((request.body.count + request.expecting) / S3Patience.leastBytesPerSecond)
+            timeouts.silence + .seconds((request.body.count + request.expecting) / S3Patience.leastBytesPerSecond)
         // A store is silent while it joins parts. So is a proxy that has taken a whole body and passes it on slowly.
         let mayBeWorking: Bool = request.method == .POST || request.method == .PUT && attempt >= Self.leastAttempts
-        return (mayBeWorking ? whole : min(whole, patience.silence * min(attempt, Self.leastAttempts)), whole)
+        return (mayBeWorking ? whole : min(whole, timeouts.silence * min(attempt, Self.leastAttempts)), whole)
     }
 
     private func signed(_ request: Request, with credentials: S3Settings.Credentials, _ corrections: Corrections)

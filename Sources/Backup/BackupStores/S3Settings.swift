@@ -9,7 +9,9 @@ package struct S3Settings: Sendable {
         package let token: String?
 
         package init(keyID: String, secret: String, token: String? = nil) {
-            (self.keyID, self.secret, self.token) = (keyID, secret, token)
+            self.keyID = keyID
+            self.secret = secret
+            self.token = token
         }
     }
 

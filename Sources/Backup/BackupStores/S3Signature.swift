@@ -9,7 +9,9 @@ package struct S3Signature {
     package let time: Int64
 
     package init(_ credentials: S3Settings.Credentials, region: String, time: Int64) {
-        (self.credentials, self.region, self.time) = (credentials, region, time)
+        self.credentials = credentials
+        self.region = region
+        self.time = time
     }
 
     /// Every byte but the unreserved ones of RFC 3986 and those of `kept`, in upper case.
@@ -35,9 +37,9 @@ package struct S3Signature {
         let stamp: String = RFC3339.text(milliseconds: time).prefix(19).filter { $0 != "-" && $0 != ":" } + "Z"
         let bodyHash: String = Hexadecimal.text(SHA256.hash(data: body))
         var all: [String: String] = headers
-        (all["x-amz-date"], all["x-amz-content-sha256"], all["x-amz-security-token"]) = (
-            stamp, bodyHash, credentials.token
-        )
+        all["x-amz-date"] = stamp
+        all["x-amz-content-sha256"] = bodyHash
+        all["x-amz-security-token"] = credentials.token
         let sorted: [(key: String, value: String)] = all.sorted { $0.key < $1.key }
         let names: String = sorted.map(\.key).joined(separator: ";")
         let request: [String] = [method, path, query, sorted.map { "\($0):\($1)\n" }.joined(), names, bodyHash]

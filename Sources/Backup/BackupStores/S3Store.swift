@@ -26,14 +26,15 @@ package final class S3Store: FileStore {
         _ settings: S3Settings, patience: S3Patience = S3Patience(), clock: (any Platform.Clock)? = nil,
         warn: @escaping @Sendable (String) -> Void = { _ in }
     ) throws {
-        requests = try S3Requests(settings, patience: patience, clock: clock ?? LinuxClock(), warn: warn)
+        requests = try S3Requests(settings, timeouts: patience, clock: clock ?? LinuxClock(), warn: warn)
     }
 
     package func list() throws -> [String] { try sizes().keys.sorted() }
 
     package func sizes() throws -> [String: Int64] {
         var query: [String: String] = ["list-type": "2", "prefix": prefix + Self.stem]
-        var (sizes, tokens): ([String: Int64], Set<String>) = ([:], [])
+        var sizes: [String: Int64] = [:]
+        var tokens: Set<String> = []
         while true {
             let page: XMLText = XMLText(try requests.send(.GET, query: query, expecting: 400_000).body)
             guard page.closes("ListBucketResult") else { throw OperationError("\(name): the answer is no listing") }
@@ -64,7 +65,8 @@ package final class S3Store: FileStore {
     }
 
     package func write(_ source: any ByteSource, size: Int64, to path: String) throws {
-        let (input, key): (BufferedSource, String) = (BufferedSource(source), prefix + path)
+        let input = BufferedSource(source)
+        let key = prefix + path
         let partBytes: Int = Self.partBytes(for: size)
         let encryption: [String: String] = requests.settings.encryptionHeaders
         guard try input.peek(partBytes + 1).count > partBytes else {
@@ -115,7 +117,9 @@ private final class S3Object: ByteSource {
     private var size: Int = .max
 
     init(key: String, shown: String, _ requests: S3Requests) {
-        (self.key, self.shown, self.requests) = (key, shown, requests)
+        self.key = key
+        self.shown = shown
+        self.requests = requests
     }
 
     func next() throws -> [UInt8] {
@@ -131,7 +135,7 @@ private final class S3Object: ByteSource {
         } catch let refusal as S3Refusal where refusal.code == "InvalidObjectState" {
             throw BackupDamage(path: shown, reason: "the store has archived it", isUnavailable: true)
         } catch let refusal as S3Refusal
-            where !refusal.isPassing && (refusal.code == "AccessDenied" || refusal.code.hasPrefix("KMS."))
+            where !refusal.isTransient && (refusal.code == "AccessDenied" || refusal.code.hasPrefix("KMS."))
         {
             throw BackupDamage(path: shown, reason: refusal.reason, isDenied: true)
         } catch let refusal as S3Refusal where refusal.status == 416 {

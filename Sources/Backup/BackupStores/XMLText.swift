@@ -14,8 +14,10 @@ package struct XMLText {
 
     /// At any depth.
     package func elements(_ name: String) -> [XMLText] {
-        let (opening, closing): ([UInt8], [UInt8]) = (Array("<\(name)>".utf8), Array("</\(name)>".utf8))
-        var (found, rest): ([XMLText], ArraySlice<UInt8>) = ([], bytes)
+        let opening = Array("<\(name)>".utf8)
+        let closing = Array("</\(name)>".utf8)
+        var found: [XMLText] = []
+        var rest = bytes
         while let start = rest.firstRange(of: opening)?.upperBound, let end = rest[start...].firstRange(of: closing) {
             found.append(XMLText(slice: rest[start..<end.lowerBound]))
             rest = rest[end.upperBound...]

@@ -39,7 +39,8 @@ enum AgeHeader {
             return String(decoding: read[start...].dropLast(), as: UTF8.self)
         }
         guard try line() == version else { throw malformed }
-        var (key, next): (SymmetricKey?, String) = (nil, try line())
+        var key: SymmetricKey?
+        var next = try line()
         while next.hasPrefix("-> ") {
             var body: [String] = [try line()]
             while body.last?.count == lineLength { body.append(try line()) }

@@ -66,9 +66,12 @@ private enum Bech32 {
             groups.append(UInt8(value))
         }
         guard remainder(name.map { $0 >> 5 } + [0] + name.map { $0 & 31 } + groups) == 1 else { return nil }
-        var (bytes, held, bits): ([UInt8], UInt32, Int) = ([], 0, 0)
+        var bytes: [UInt8] = []
+        var held: UInt32 = 0
+        var bits = 0
         for group in groups.dropLast(checksumLength) {
-            (held, bits) = (held << 5 | UInt32(group), bits + 5)
+            held = held << 5 | UInt32(group)
+            bits += 5
             guard bits >= 8 else { continue }
             bits -= 8
             bytes.append(UInt8(held >> bits))

@@ -40,7 +40,8 @@ package final class AgeEncryption: ByteSource {
 
     /// Whether so many bytes can be the encryption of `plainBytes`, for any number of recipients.
     package static func fits(_ size: Int64, plainBytes: Int64) -> Bool {
-        let (frameBytes, stanzaBytes): (Int64, Int64) = (70, 98)
+        let frameBytes: Int64 = 70
+        let stanzaBytes: Int64 = 98
         let chunks: Int64 = max(1, (plainBytes + Int64(AgePayload.chunkBytes) - 1) / Int64(AgePayload.chunkBytes))
         let stanzas: Int64 =
             size - plainBytes - chunks * Int64(AgePayload.tagBytes) - Int64(AgePayload.saltBytes) - frameBytes

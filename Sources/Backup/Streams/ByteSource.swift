@@ -45,7 +45,10 @@ package final class BufferedSource: ByteSource {
 
     package init(_ source: any ByteSource) { self.source = source }
 
-    package init(holding bytes: [UInt8]) { (source, held) = (nil, bytes[...]) }
+    package init(holding bytes: [UInt8]) {
+        source = nil
+        held = bytes[...]
+    }
 
     /// Fewer only at the end. They stay to be read.
     package func peek(_ count: Int) throws -> [UInt8] {

@@ -5,7 +5,7 @@ internal import Platform
 package enum Packing: String {
     case gzip, zstd, age
 
-    static let markBytes: Int = 19
+    static let magicBytes: Int = 19
 
     init?(of start: [UInt8]) {
         let isSkippable: Bool = start.dropFirst().starts(with: [0x2A, 0x4D, 0x18]) && start[0] >> 4 == 5
@@ -21,7 +21,7 @@ package enum Packing: String {
     }
 
     package static func ofFile(_ path: String) throws -> Packing? {
-        Packing(of: try LinuxDisk().open(path, .read).read(at: 0, count: markBytes))
+        Packing(of: try LinuxDisk().open(path, .read).read(at: 0, count: magicBytes))
     }
 
     /// Passes a source's bytes to `take`, decrypted and decompressed as far as they need it.
@@ -30,11 +30,11 @@ package enum Packing: String {
         throws
     {
         var input: BufferedSource = BufferedSource(source)
-        if Packing(of: try input.peek(markBytes)) == .age {
+        if Packing(of: try input.peek(magicBytes)) == .age {
             input = BufferedSource(try AgeDecryption(input, with: identities))
         }
         let stream: (any Decompression)? =
-            switch Packing(of: try input.peek(markBytes)) {
+            switch Packing(of: try input.peek(magicBytes)) {
             case .gzip: GzipStream()
             case .zstd: ZstdDecompression()
             case .age, nil: nil

@@ -44,7 +44,8 @@ package struct CredentialRenewal: Sendable {
         // The provider has read its clock some time after the attempt's start.
         expiry = (running ?? now) + new.lifetime
         isRejected = isRejected && new.credentials == grant?.credentials
-        (grant, failure) = (new, nil)
+        grant = new
+        failure = nil
         if isFresh(at: now) { pause = Self.pauses.lowerBound }
         endAttempt(at: now)
         if isFresh(at: now) { due = max(earliest, now + min((expiry - now) / 2, Self.longestUse)) }
@@ -59,7 +60,8 @@ package struct CredentialRenewal: Sendable {
     package mutating func rejected(_ credentials: S3Settings.Credentials) {
         // A request that was signed before the last renewal may be answered after it.
         guard credentials == grant?.credentials else { return }
-        (isRejected, due) = (true, earliest)
+        isRejected = true
+        due = earliest
     }
 
     /// The store has served a request with these credentials. It may not know new ones in their first seconds.
@@ -69,7 +71,8 @@ package struct CredentialRenewal: Sendable {
 
     private mutating func endAttempt(at now: Instant) {
         earliest = (running ?? now) + pause
-        (running, due) = (nil, earliest)
+        running = nil
+        due = earliest
         pause = min(pause * 2, Self.pauses.upperBound)
     }
 }

@@ -23,7 +23,8 @@ package struct CredentialGrant: Sendable {
 
     /// - Parameter now: the provider's time, so that the error of this machine's clock does not count.
     package init(_ credentials: S3Settings.Credentials, expiration: Int64? = nil, now: Int64 = 0) {
-        (self.credentials, self.expiration) = (credentials, expiration)
+        self.credentials = credentials
+        self.expiration = expiration
         lifetime = .milliseconds(min(max((expiration ?? .max / 2) - now, 0), Self.longestMilliseconds))
     }
 }

@@ -23,7 +23,9 @@ final class CredentialSupply: Sendable {
     private let attempts: DispatchGroup = DispatchGroup()
 
     init(_ source: any CredentialSource, client: ProviderClient, warn: @escaping @Sendable (String) -> Void) {
-        (self.source, self.client, self.warn) = (source, client, warn)
+        self.source = source
+        self.client = client
+        self.warn = warn
     }
 
     /// - Throws: if a provider has not given any yet, or the file has no keys, as while a job rewrites it.

@@ -34,9 +34,8 @@ struct InstanceRole: CredentialSource {
 
     func fetch(with client: ProviderClient) throws -> CredentialGrant {
         let token: String = try sessionToken(client)
-        let (roles, headers): (String, [String: String]) = (
-            "\(address)/latest/meta-data/iam/security-credentials/", ["x-aws-ec2-metadata-token": token]
-        )
+        let roles = "\(address)/latest/meta-data/iam/security-credentials/"
+        let headers: [String: String] = ["x-aws-ec2-metadata-token": token]
         let role: String
         do { role = Self.text(of: try client.send(.GET, roles, headers: headers, secret: token)) } catch {
             throw OperationError("cannot learn the name of the role: \(error)")

@@ -40,7 +40,8 @@ package struct ProviderClient: Sendable {
     private static func complaint(in answer: HTTPAnswer) -> String {
         let text: String = String(decoding: answer.body, as: UTF8.self)
         guard text.contains(where: { $0 == "{" || $0 == "<" }) else { return text }
-        let (json, xml): (JSON?, XMLText) = (try? JSON.parse(answer.body), XMLText(answer.body))
+        let json: JSON? = try? JSON.parse(answer.body)
+        let xml = XMLText(answer.body)
         return ["Code", "Message"].compactMap { json?[$0]?.string ?? json?[$0.lowercased()]?.string ?? xml[$0] }
             .joined(separator: " ")
     }

@@ -42,7 +42,8 @@ struct StoredKeys: CredentialSource {
         guard let bytes = try? LinuxDisk().contents(of: path, limit: 1 << 20) else {
             throw OperationError("cannot read the credentials in \(path)")
         }
-        var (values, isInside): ([String: String], Bool) = ([:], false)
+        var values: [String: String] = [:]
+        var isInside = false
         let text: String = String(decoding: bytes, as: UTF8.self)
         for line in text.trimmingPrefix("\u{FEFF}").split(whereSeparator: \.isNewline) {
             let line: String = String(line).trimmingWhitespace

@@ -19,7 +19,8 @@ struct WebIdentity: CredentialSource {
         }
         let endpoint: HTTPEndpoint? = try HTTPEndpoint(
             "AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL", in: variables, like: "https://sts.example")
-        (self.tokenFile, self.role) = (tokenFile, role)
+        self.tokenFile = tokenFile
+        self.role = role
         session = variables["AWS_ROLE_SESSION_NAME"] ?? "martlet-backup"
         let service: HTTPEndpoint = endpoint ?? HTTPEndpoint(service: "sts", region: region)
         address = service.url + (service.path.isEmpty ? "/" : "")

@@ -6,7 +6,7 @@ internal import SwiftProtobuf
 /// What one member's users, roles and rights mean. Their stored bytes differ between healthy members of etcd.
 package struct AccessRules: Equatable, Sendable {
     /// Calls that are under way at a time.
-    private static let window: Int = 32
+    private static let maxInFlight: Int = 32
 
     /// Nil at etcd 3.4, which does not tell.
     package var isEnabled: Bool?
@@ -24,7 +24,8 @@ package struct AccessRules: Equatable, Sendable {
         do {
             let status: Etcdserverpb_AuthStatusResponse = try await client.call(
                 "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
-            (isEnabled, revision) = (status.enabled, status.authRevision)
+            isEnabled = status.enabled
+            revision = status.authRevision
         } catch let error as ClientError where error.answer == .anyUnknownMethod {}
         let userList: Etcdserverpb_AuthUserListResponse = try await client.call(
             "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .repeatable)
@@ -49,7 +50,9 @@ package struct AccessRules: Equatable, Sendable {
         try await withThrowingTaskGroup(of: (name: String, items: [[UInt8]]).self) { group in
             var found: [[UInt8]: Set<[UInt8]>] = [:]
             for (index, name) in names.enumerated() {
-                if index >= window, let done = try await group.next() { found[Array(done.name.utf8)] = Set(done.items) }
+                if index >= maxInFlight, let done = try await group.next() {
+                    found[Array(done.name.utf8)] = Set(done.items)
+                }
                 group.addTask {
                     let items: [[UInt8]] = try await get(name)
                     return (name, items)

@@ -7,7 +7,7 @@ internal import NIOPosix
 /// A cluster that does not answer may be down rather than absent, so silence is no reason to found one.
 package enum BlankPods {
     private static let port: Int = 2383
-    private static let patience: TimeAmount = .seconds(2)
+    private static let timeout: TimeAmount = .seconds(2)
 
     package static func announcing<Result>(_ host: String, _ body: () async throws -> Result) async throws -> Result {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
@@ -30,9 +30,9 @@ package enum BlankPods {
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
         // On the loop, so that the reader is there before the first bytes.
         let connection: NIOAsyncChannel<ByteBuffer, Never>? = try? await loop.flatSubmit {
-            ClientBootstrap(group: loop).connectTimeout(patience).dial(host, port: port, on: loop).flatMapThrowing {
+            ClientBootstrap(group: loop).connectTimeout(timeout).dial(host, port: port, on: loop).flatMapThrowing {
                 channel in
-                loop.scheduleTask(in: patience) { channel.close(promise: nil) }
+                loop.scheduleTask(in: timeout) { channel.close(promise: nil) }
                 return try NIOAsyncChannel<ByteBuffer, Never>(wrappingChannelSynchronously: channel)
             }
         }.get()

@@ -42,7 +42,7 @@ extension Examination {
     }
 
     private func findings(of subject: Subject) -> [Finding] {
-        let found: [Finding] = state(of: subject) + space(of: subject) + disk(of: subject) + pace(of: subject)
+        let found: [Finding] = state(of: subject) + space(of: subject) + disk(of: subject) + timing(of: subject)
         guard let failure = subject.readFailure, !subject.isLearner, hasQuorum,
             !found.contains(where: { $0.severity == .error })
         else { return found }
@@ -177,7 +177,7 @@ extension Examination {
         return found
     }
 
-    private func pace(of subject: Subject) -> [Finding] {
+    private func timing(of subject: Subject) -> [Finding] {
         var found: [Finding] = []
         // The one whose clock is wrong differs from all its peers.
         // With a clock that is far off it refuses our certificate, and only its peers can tell.
@@ -262,7 +262,7 @@ extension Examination {
                     remedy: "Name its --listen-client-http-urls or --listen-metrics-urls in --http-endpoints.")
             ]
         }
-        if let sickness = sickness(of: subject.name, metrics) { return [sickness] }
+        if let degradation = degradation(of: subject.name, metrics) { return [degradation] }
         guard let syncs = metrics.observations(of: "etcd_disk_wal_fsync_duration_seconds", above: "0.016"),
             syncs.all >= 100, syncs.above > syncs.all / 100
         else { return [] }
@@ -274,7 +274,7 @@ extension Examination {
         ]
     }
 
-    private func sickness(of name: String, _ metrics: MetricSamples) -> Finding? {
+    private func degradation(of name: String, _ metrics: MetricSamples) -> Finding? {
         let isFull: Bool = metrics["martlet_disk_full"] == 1
         let stall: Double = min(metrics["martlet_disk_stall_seconds"] ?? 0, 1e9)
         let refuses: Bool = metrics["martlet_disk_refusing_clients"] == 1

@@ -56,7 +56,8 @@ extension Examination {
         let access: [AccessRules?] = await accessRules(at: serving.map { asked[$0].client })
         var views: [View] = asked.map(\.view)
         for (place, (hash, rules)) in zip(serving, zip(await hashes, access)) {
-            (views[place].hash, views[place].access) = (hash, rules)
+            views[place].hash = hash
+            views[place].access = rules
         }
         return views
     }
@@ -202,7 +203,8 @@ extension Etcdserverpb_MemberListResponse {
     fileprivate func isApart(from other: Self) -> Bool {
         if header.clusterID != other.header.clusterID { return true }
         func entry(_ id: UInt64, in list: Self) -> Etcdserverpb_Member? { list.members.first { $0.id == id } }
-        let (own, others): (UInt64, UInt64) = (header.memberID, other.header.memberID)
+        let own = header.memberID
+        let others = other.header.memberID
         guard own == others else { return entry(own, in: other) == nil && entry(others, in: self) == nil }
         // Members that were restored with the default flags have equal IDs.
         return entry(own, in: self)?.clientUrls != entry(own, in: other)?.clientUrls

@@ -32,7 +32,10 @@ package struct Examination: Sendable {
         /// Seconds since 1970; nil if it could not be read.
         package var expiry: Int?
 
-        package init(place: String, expiry: Int?) { (self.place, self.expiry) = (place, expiry) }
+        package init(place: String, expiry: Int?) {
+            self.place = place
+            self.expiry = expiry
+        }
     }
 
     package var subjects: [Subject] = []
@@ -72,7 +75,9 @@ package struct Examination: Sendable {
         committedIndex = first.compactMap { $0.status?.raftIndex }.max() ?? 0
         var wanted: [(Subject, Contact?)] = members.map { member in
             var subject: Subject = Subject(name: member.name.isEmpty ? String(member.id, radix: 16) : member.name)
-            (subject.id, subject.isLearner, subject.hasStarted) = (member.id, member.isLearner, !member.name.isEmpty)
+            subject.id = member.id
+            subject.isLearner = member.isLearner
+            subject.hasStarted = !member.name.isEmpty
             subject.failure = "its client URLs lead to another member"
             let answering: Contact? = first.first { $0.status?.header.memberID == member.id }
             return (subject, answering ?? first.first { $0.status == nil && member.clientUrls.contains($0.endpoint) })
@@ -124,7 +129,8 @@ package struct Examination: Sendable {
         guard var contact else { return subject }
         var subject: Subject = subject
         if contact.status != nil { await contact.ask(settings) }
-        (subject.status, subject.failure) = (contact.status, contact.failure)
+        subject.status = contact.status
+        subject.failure = contact.failure
         if !subject.isLearner { subject.isLearner = contact.status?.isLearner ?? false }
         // Also without a status: that needs a log-in, and a log-in needs a quorum.
         subject.metrics = await metrics(at: contact.endpoint, settings)
@@ -181,7 +187,8 @@ package struct Examination: Sendable {
             do {
                 status = try await MemberHTTP(endpoint, settings).status(by: client)
             } catch {
-                (status, failure) = (nil, "\(error)")
+                status = nil
+                failure = "\(error)"
             }
         }
     }

@@ -18,7 +18,8 @@ package actor Inspector {
     ///   - settings: as for ``MemberHTTP``.
     ///   - client: without credentials; it logs in with those of the settings.
     package init(_ settings: EtcdClient.Configuration, loggingInAt client: EtcdClient) {
-        (self.settings, self.client) = (settings, client)
+        self.settings = settings
+        self.client = client
     }
 
     /// Only gRPC takes a certificate for a user.
@@ -63,7 +64,8 @@ package actor Inspector {
     /// - Returns: nil if the member lacks the method.
     private func call(_ target: String, at endpoint: String, within timeout: Duration?) async throws -> JSON? {
         var settings: EtcdClient.Configuration = settings
-        (settings.endpoints, settings.timeout) = ([endpoint], timeout ?? settings.timeout)
+        settings.endpoints = [endpoint]
+        settings.timeout = timeout ?? settings.timeout
         do {
             let response: Google_Protobuf_StringValue = try await EtcdClient.withClient(settings) {
                 try await $0.call(KeyUsage.method, Google_Protobuf_StringValue(target), as: .local)
@@ -79,7 +81,10 @@ package actor Inspector {
         case nil: return nil
         case .token(let token): return token
         case .password(let user, let password):
-            let request: Etcdserverpb_AuthenticateRequest = .with { ($0.name, $0.password) = (user, password) }
+            let request: Etcdserverpb_AuthenticateRequest = .with {
+                $0.name = user
+                $0.password = password
+            }
             do {
                 let response: Etcdserverpb_AuthenticateResponse = try await client.call(
                     "Auth/Authenticate", request, as: .local)
@@ -99,7 +104,9 @@ extension KeyUsage {
     /// The same result through etcd's API, which sends all values to this client.
     package init(reading query: Query, at client: EtcdClient) async throws {
         var keys: (key: Data, end: Data) = KeyRange.prefix(ByteString(bytes: query.prefix)).bounds()
-        var (counter, revision, limit): (UsageCounter, Int64, Int) = (UsageCounter(query), 0, 32)
+        var counter = UsageCounter(query)
+        var revision: Int64 = 0
+        var limit = 32
         while true {
             let page: Etcdserverpb_RangeResponse
             do { page = try await client.range(keys, at: revision) { $0.limit = Int64(limit) } } catch let error

@@ -44,8 +44,9 @@ package struct KeyHistory: Sendable {
     private mutating func addEarlierGenerations(
         of key: Data, through last: Int64, limit: Int, _ client: EtcdClient
     ) async throws {
-        let room: Int = limit - events.count
-        var (first, oldest): (Int64, [Mvccpb_Event]) = (1, [])
+        let capacity: Int = limit - events.count
+        var first: Int64 = 1
+        var oldest: [Mvccpb_Event] = []
         while first <= last {
             do {
                 if first > 1 {
@@ -54,17 +55,19 @@ package struct KeyHistory: Sendable {
                 let found: [Mvccpb_Event] = try await PastChanges(keys: (key, Data()), revisions: first...last)
                     .reduce(into: oldest, at: client) { found, event in
                         found.append(event)
-                        if found.count / 2 > room { found.removeFirst(found.count - room - 1) }
+                        if found.count / 2 > capacity { found.removeFirst(found.count - capacity - 1) }
                     }
-                events += found.suffix(room).reversed()
-                if found.count > room { end = .limit }
+                events += found.suffix(capacity).reversed()
+                if found.count > capacity { end = .limit }
                 return
             } catch let compacted as PastChanges.Compacted {
                 // The state at that revision is kept, but not all of its events.
-                (first, end) = (compacted.revision + 1, .compacted)
+                first = compacted.revision + 1
+                end = .compacted
             } catch let error as ClientError where error.code == .compacted {
                 // Another compaction; the watch will tell its revision.
-                (first, oldest) = (1, [])
+                first = 1
+                oldest = []
             }
         }
     }

@@ -22,7 +22,9 @@ package struct KeyLevel: Sendable {
     package private(set) var revision: Int64 = 0
 
     package init(under prefix: Data, separator: UInt8, at client: EtcdClient) {
-        (self.prefix, self.separator, self.client) = (prefix, separator, client)
+        self.prefix = prefix
+        self.separator = separator
+        self.client = client
         rest = KeyRange.prefix(ByteString(bytes: prefix)).bounds()
     }
 
@@ -30,7 +32,8 @@ package struct KeyLevel: Sendable {
     package mutating func next() async throws -> [Entry]? {
         guard let keys = rest else { return nil }
         let page: Etcdserverpb_RangeResponse = try await client.range(keys, at: revision) {
-            ($0.keysOnly, $0.limit) = (true, pageSize)
+            $0.keysOnly = true
+            $0.limit = pageSize
         }
         if revision == 0 { revision = page.header.revision }
         var entries: [Entry] = []

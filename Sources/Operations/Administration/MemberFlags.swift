@@ -2,7 +2,7 @@ package import MartletClient
 
 /// The flags of the members that only their `/metrics` show. A member that does not answer soon is left out.
 package struct MemberFlags: Sendable {
-    private static let patience: Duration = .seconds(2)
+    private static let timeout: Duration = .seconds(2)
 
     private var pages: [UInt64: MetricSamples] = [:]
 
@@ -18,7 +18,7 @@ package struct MemberFlags: Sendable {
     /// Asks at the given endpoints, too: the URLs that members advertise may not be reachable from here.
     package init(at urls: [String], _ given: EtcdClient.Configuration) async {
         var settings: EtcdClient.Configuration = given
-        settings.timeout = min(given.timeout, Self.patience)
+        settings.timeout = min(given.timeout, Self.timeout)
         let pages: [MetricSamples?] = await Examination.each(Array(Set(given.endpoints + urls))) { [settings] url in
             let page: MemberHTTP.Response? = try? await MemberHTTP(url, settings).get("/metrics")
             return page.map { MetricSamples(String(decoding: $0.body, as: UTF8.self)) }

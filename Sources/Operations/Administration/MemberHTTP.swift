@@ -127,7 +127,9 @@ package struct MemberHTTP: Sendable {
         private var received: Received = Received()
 
         init(_ request: String, timeout: TimeAmount, on eventLoop: any EventLoop) {
-            (self.request, self.timeout, result) = (request, timeout, eventLoop.makePromise())
+            self.request = request
+            self.timeout = timeout
+            result = eventLoop.makePromise()
         }
 
         func handlerAdded(context: ChannelHandlerContext) {
@@ -161,7 +163,8 @@ package struct MemberHTTP: Sendable {
         }
 
         private func cut(_ reason: String, _ context: ChannelHandlerContext) {
-            (received.error, received.isCut) = (AdministrationError(reason), true)
+            received.error = AdministrationError(reason)
+            received.isCut = true
             // TLS may wait for the peer before it closes.
             result.succeed(received)
             context.close(promise: nil)

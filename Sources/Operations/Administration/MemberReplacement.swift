@@ -42,7 +42,10 @@ package struct MemberReplacement: Sendable {
         guard !name.isEmpty, !name.contains(where: { $0 == "=" || $0 == "," }) else {
             throw AdministrationError("the new member needs a --name, without = and commas")
         }
-        (oldID, self.old, self.name, self.peerURLs) = (id, old, name, urls)
+        oldID = id
+        self.old = old
+        self.name = name
+        self.peerURLs = urls
         others = members.filter { $0.id != id && $0.id != successor?.id }
         for member in others {
             let which: String = "member \(String(member.id, radix: 16))"
@@ -93,7 +96,7 @@ package struct MemberReplacement: Sendable {
 
     /// Removes the old member, and adds the new one as a learner.
     package func exchange(at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws -> Member {
-        try await repeating(until: deadline) {
+        try await retrying(until: deadline) {
             let members: [Member] = try await client.members()
             if members.contains(where: { $0.id == oldID }) {
                 try await client.removeMember(oldID)
@@ -106,7 +109,7 @@ package struct MemberReplacement: Sendable {
 
     /// Waits until the learner has started and caught up, and makes it a voter.
     package func promote(_ id: UInt64, at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws {
-        _ = try await repeating(until: deadline) { () -> Member? in
+        _ = try await retrying(until: deadline) { () -> Member? in
             guard let member = try await client.members().first(where: { $0.id == id }) else {
                 throw AdministrationError("the new member has been removed meanwhile")
             }
@@ -118,15 +121,15 @@ package struct MemberReplacement: Sendable {
     }
 
     /// Members refuse a change for some seconds after they have connected, and a promotion until it is safe.
-    private func repeating(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
+    private func retrying(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
         -> Member
     {
-        let passing: [EtcdError?] = [
+        let transient: [EtcdError?] = [
             .learnerNotReady, .memberNotLearner, .memberNotFound, .peerURLExists, .notEnoughStartedMembers,
         ]
         while true {
             do { if let result = try await step() { return result } } catch let error as ClientError
-                where error.isPassing || error.isOutcomeUnknown || passing.contains(error.answer)
+                where error.isPassing || error.isOutcomeUnknown || transient.contains(error.answer)
             {
                 guard ContinuousClock.now < deadline else { throw error }
             }

@@ -69,7 +69,8 @@ package enum QuorumEvidence: Equatable, Sendable {
     case unknown
 
     package init(_ probes: [PodProbe]) {
-        var (pages, unreachable): ([MetricSamples], Int) = ([], 0)
+        var pages: [MetricSamples] = []
+        var unreachable = 0
         for probe in probes {
             switch probe {
             case .running(let samples): pages.append(samples)

@@ -17,7 +17,9 @@ package struct ServedRecord: Sendable {
             let directory = variables["MARTLET_ACCOUNT_DIR"], let host = variables["KUBERNETES_SERVICE_HOST"],
             let port = variables["KUBERNETES_SERVICE_PORT"]
         else { return nil }
-        (self.name, self.namespace, accountDirectory) = (name, namespace, directory)
+        self.name = name
+        self.namespace = namespace
+        accountDirectory = directory
         server = "https://\(host.contains(":") ? "[\(host)]" : host):\(port)"
     }
 

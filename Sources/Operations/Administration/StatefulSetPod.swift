@@ -30,8 +30,12 @@ package struct StatefulSetPod: Sendable {
         guard (1...99).contains(replicas), ["http", "https"].contains(peerScheme), !domain.isEmpty else {
             throw AdministrationError("--replicas must be from 1 to 99, --peer-scheme http or https, and --domain set")
         }
-        (self.name, self.ordinal, self.replicas) = (name, Int(ordinal), replicas)
-        (set, self.domain, self.peerScheme) = (name[..<dash], domain, peerScheme)
+        self.name = name
+        self.ordinal = Int(ordinal)
+        self.replicas = replicas
+        set = name[..<dash]
+        self.domain = domain
+        self.peerScheme = peerScheme
     }
 
     package var peerURL: String { peerURL(of: ordinal) }

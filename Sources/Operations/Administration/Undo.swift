@@ -121,7 +121,8 @@ package struct Undo: Sendable {
     ) async throws {
         self.client = client
         steps = entries.map { Step(key: $0.key, expected: 0) }
-        var (start, isAlive): (Int, [Int64: Bool]) = (0, [0: true])
+        var start = 0
+        var isAlive: [Int64: Bool] = [0: true]
         while start < steps.count {
             let indices: Range<Int> = (start..<steps.count).prefix(batch)
             guard let found = try await read(indices, at: 0) else { continue }
@@ -139,7 +140,8 @@ package struct Undo: Sendable {
         var rest: (key: Data, end: Data) = keys
         while true {
             let page: Etcdserverpb_RangeResponse = try await client.range(rest) {
-                ($0.keysOnly, $0.limit) = (true, Self.listedKeys)
+                $0.keysOnly = true
+                $0.limit = Self.listedKeys
             }
             steps += page.kvs.filter { !known.contains($0.key) }.map {
                 Step(key: $0.key, action: .notInBackup, exists: true, expected: $0.modRevision)
@@ -192,7 +194,8 @@ package struct Undo: Sendable {
     }
 
     private mutating func plan(_ revision: Int64, _ current: Int64, dropsLeases: Bool) async throws {
-        var (start, isAlive): (Int, [Int64: Bool]) = (0, [0: true])
+        var start = 0
+        var isAlive: [Int64: Bool] = [0: true]
         while start < steps.count {
             let indices: Range<Int> = (start..<steps.count).prefix(batch)
             guard let before = try await read(indices, at: revision - 1),
@@ -217,7 +220,8 @@ package struct Undo: Sendable {
         let lease: Int64 = wanted?.lease ?? 0
         if isAlive[lease] == nil { isAlive[lease] = try await exists(lease: lease) }
         let isLost: Bool = isAlive[lease] == false
-        (steps[index].value, steps[index].lease) = (wanted?.value ?? Data(), isLost ? 0 : lease)
+        steps[index].value = wanted?.value ?? Data()
+        steps[index].lease = isLost ? 0 : lease
         steps[index].exists = now != nil
         steps[index].action =
             if wanted?.value == now?.value, steps[index].lease == now?.lease ?? 0 {
@@ -235,7 +239,10 @@ package struct Undo: Sendable {
     private mutating func read(_ indices: Range<Int>, at revision: Int64) async throws -> [Mvccpb_KeyValue?]? {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.success = steps[indices].map { step in
-            .with { ($0.requestRange.key, $0.requestRange.revision) = (step.key, revision) }
+            .with {
+                $0.requestRange.key = step.key
+                $0.requestRange.revision = revision
+            }
         }
         do {
             let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .repeatable)
@@ -278,12 +285,21 @@ extension Undo {
     private mutating func commit(_ indices: ArraySlice<Int>) async throws {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         for step in indices.map({ steps[$0] }) {
-            request.compare.append(.with { ($0.key, $0.target, $0.modRevision) = (step.key, .mod, step.expected) })
+            request.compare.append(
+                .with {
+                    $0.key = step.key
+                    $0.target = .mod
+                    $0.modRevision = step.expected
+                })
             request.success.append(
                 step.action == .delete
                     ? .with { $0.requestDeleteRange.key = step.key }
                     : .with {
-                        $0.requestPut = .with { ($0.key, $0.value, $0.lease) = (step.key, step.value, step.lease) }
+                        $0.requestPut = .with {
+                            $0.key = step.key
+                            $0.value = step.value
+                            $0.lease = step.lease
+                        }
                     })
         }
         var obstacle: Action = .changedSince

@@ -13,7 +13,9 @@ extension DatabaseFile {
     package func removeReplacedRows(progress: Progress = { _, _ in }) throws {
         let size: Int64 = try disk.open(path, .read).size()
         var options: Database.Options = Database.Options()
-        (options.mapCapacity, options.noSync, options.vacuumBytes) = (Self.mapCapacity(for: size), true, 0)
+        options.mapCapacity = Self.mapCapacity(for: size)
+        options.noSync = true
+        options.vacuumBytes = 0
         let database: Database = try Database.open(path, on: disk, options: options)
         let removed: Int
         do {
@@ -26,7 +28,8 @@ extension DatabaseFile {
     /// - Returns: their bytes.
     private func removeReplacedRows(of database: Database) throws -> Int {
         var replaced: Set<Digest> = []
-        var (bytes, newest): (Int, Int64?) = (0, nil)
+        var bytes = 0
+        var newest: Int64?
         // The row that the walk back has come to; it is not removed yet.
         var next: [UInt8]?
         repeat {

@@ -19,12 +19,12 @@ package typealias Progress = (_ done: Int64, _ total: Int64) -> Void
 package struct DatabaseFile {
     package let path: String
     /// How long to wait for another process to release it; zero for ever.
-    let patience: Duration
+    let lockTimeout: Duration
     let disk: LinuxDisk = LinuxDisk()
 
     package init(_ path: String, patience: Duration) {
         self.path = path
-        self.patience = patience
+        self.lockTimeout = patience
     }
 
     package init(inDirectory directory: String, patience: Duration) {
@@ -79,7 +79,7 @@ package struct DatabaseFile {
             guard size > 0 else { throw OperationError("\(path) is empty") }
             try Packing.refuse(path)
             if let opened = try open(Self.mapCapacity(for: size)) { return opened }
-            guard patience == .zero || clock.now() - start < patience else {
+            guard lockTimeout == .zero || clock.now() - start < lockTimeout else {
                 throw OperationError("\(path) is in use by another process (timeout); stop the server first")
             }
             Parker().park(until: clock.now() + .milliseconds(50))

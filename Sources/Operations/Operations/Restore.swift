@@ -230,21 +230,24 @@ package struct Restore {
         var entries: [Entry] = cluster.members.map {
             ConfChange(type: .addNode, nodeID: $0.id, context: Array($0.json.text.utf8)).entry
         }
-        let founded: SnapshotMetadata = SnapshotMetadata(
+        let bootstrap: SnapshotMetadata = SnapshotMetadata(
             confState: ConfState(voters: cluster.members.map(\.id)), index: .zero + entries.count, term: Term(1))
         entries += requests.map { Entry(term: .zero, index: .zero, data: $0) }
         for position in entries.indices {
-            (entries[position].term, entries[position].index) = (founded.term, .zero + position + 1)
+            entries[position].term = bootstrap.term
+            entries[position].index = .zero + position + 1
         }
         try disk.createDirectories(parent(of: directory))
         let log: WriteAheadLog = try WriteAheadLog.create(
             on: disk, clock: LinuxClock(), directory: directory,
             metadata: WALMetadata(memberID: cluster.localID, clusterID: cluster.id))
-        let state: HardState = HardState(term: founded.term, vote: cluster.members[0].id, commit: .zero + entries.count)
+        let state: HardState = HardState(
+            term: bootstrap.term, vote: cluster.members[0].id, commit: .zero + entries.count)
         _ = try log.save(hardState: state, entries: entries, sync: true)
         _ = try Snapshotter(disk: disk, clock: LinuxClock(), directory: snapshots)
-            .save(Snapshot(data: cluster.v2StoreSnapshot, metadata: founded))
-        _ = try log.saveSnapshot(WALSnapshot(index: founded.index, term: founded.term, confState: founded.confState))
+            .save(Snapshot(data: cluster.v2StoreSnapshot, metadata: bootstrap))
+        _ = try log.saveSnapshot(
+            WALSnapshot(index: bootstrap.index, term: bootstrap.term, confState: bootstrap.confState))
         try log.close()
         try disk.syncDirectory(snapshots)
     }

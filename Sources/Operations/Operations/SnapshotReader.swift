@@ -41,9 +41,8 @@ package struct SnapshotReader {
             progress(offset, size)
         }
         guard verifying else { return }
-        let (stored, found): ([UInt8], [UInt8]) = (
-            try file.read(at: size, count: Self.checksumBytes), Array(hash.finalize())
-        )
+        let stored = try file.read(at: size, count: Self.checksumBytes)
+        let found = Array(hash.finalize())
         guard stored == found else {
             throw OperationError(
                 "expected sha256 \(Hexadecimal.text(stored)), got \(Hexadecimal.text(found)): \(file.path) is damaged")

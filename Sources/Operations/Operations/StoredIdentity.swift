@@ -26,7 +26,8 @@ package struct StoredIdentity: Sendable {
         while let record = try reader.next() {
             guard record.type == RecordType.metadata.rawValue else { continue }
             let metadata: WALMetadata = try WALMetadata(decoding: Array(reader.buffer[record.data]))
-            (member, cluster) = (metadata.memberID.rawValue, metadata.clusterID.rawValue)
+            member = metadata.memberID.rawValue
+            cluster = metadata.clusterID.rawValue
             isNewClusterOfOne = Self.isNewClusterOfOne(&reader)
             return
         }

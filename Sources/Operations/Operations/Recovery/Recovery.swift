@@ -32,7 +32,8 @@ package struct Recovery {
 
     package init(_ survivor: Survivor) {
         self.survivor = survivor
-        (name, peerURLs) = (survivor.name, survivor.peerURLs)
+        name = survivor.name
+        peerURLs = survivor.peerURLs
     }
 
     /// After an error the directory is as it was, or a server refuses it.
@@ -45,7 +46,8 @@ package struct Recovery {
         }
         var restore: Restore = Restore(dataDirectory: member + Self.stagingMark)
         restore.walDirectory = survivor.walDirectory.map { "\($0)/\(Self.stagingMark)" }
-        (restore.name, restore.peerURLs) = (name, peerURLs.joined(separator: ","))
+        restore.name = name
+        restore.peerURLs = peerURLs.joined(separator: ",")
         restore.initialCluster = peerURLs.map { "\(name)=\($0)" }.joined(separator: ",")
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
         restore.revisionBump = revisionBump
@@ -122,7 +124,8 @@ package struct Recovery {
             clusterID: survivor.cluster.id, memberID: survivor.cluster.localID, term: .zero)
         for entry in survivor.entries {
             if entry.type == .normal {
-                var (budget, response): (ReadBudget, [UInt8]) = (ReadBudget(units: .max), [])
+                var budget = ReadBudget(units: .max)
+                var response: [UInt8] = []
                 _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in false }, into: &response)
             } else {
                 var replay: MembershipReplay = MembershipReplay(from: applier.cluster)

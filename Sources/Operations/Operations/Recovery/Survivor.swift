@@ -63,7 +63,8 @@ package final class Survivor {
         self.file = file
         let backend: BufferedBackend = try BufferedBackend(try file.read())
         let log: StoredLog = try Self.readLog(logDirectory, beside: database.path, backend.consistentIndex)
-        (loss, isTorn) = (log.loss, log.isTorn)
+        loss = log.loss
+        isTorn = log.isTorn
         guard let owner = log.owner else { throw OperationError("\(logDirectory) has no log") }
         // Entries of an older term behind a leader's snapshot have been replaced by it.
         entries = log.entries.filter { $0.index <= log.snapshot.index || $0.term >= log.snapshot.term }
@@ -83,8 +84,11 @@ package final class Survivor {
             throw OperationError(
                 "\(logDirectory) is the log of member \(owner.memberID), which \(database.path) does not know")
         }
-        (memberID, clusterID) = ("\(owner.memberID)", "\(owner.clusterID)")
-        (name, peerURLs, isVoter) = (own?.name ?? "", own?.peerURLs ?? [], replay.cluster.local?.isLearner == false)
+        memberID = "\(owner.memberID)"
+        clusterID = "\(owner.clusterID)"
+        name = own?.name ?? ""
+        peerURLs = own?.peerURLs ?? []
+        isVoter = replay.cluster.local?.isLearner == false
         // A hole may lie before the backend's last entry.
         term = (end.index < backend.consistentIndex ? max(end.term, backend.consistentTerm) : end.term).rawValue
         index = max(end.index, backend.consistentIndex).rawValue

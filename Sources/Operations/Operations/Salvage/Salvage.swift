@@ -34,7 +34,9 @@ package final class Salvage {
 
     /// - Parameter walDirectory: nil if there is only the file.
     package init(_ source: DatabaseFile, walDirectory: String?, to output: String) {
-        (self.source, self.walDirectory, self.output) = (source, walDirectory, output)
+        self.source = source
+        self.walDirectory = walDirectory
+        self.output = output
     }
 
     /// - Complexity: O(size of the file), and memory for an index of its keys.
@@ -54,7 +56,7 @@ package final class Salvage {
             try? disk.remove(workPath)
         }
         let applied: LogIndex? = try withDatabase { try copyRows(of: damaged, to: $0) }
-        let entries: [Entry] = readLog(behind: applied)
+        let entries: [Entry] = readLog(after: applied)
         report.lacksLastCommit = damaged.lacksLastCommit && report.logProblem != nil
         try withDatabase { try keepAuthentication(in: $0) }
         try replay(entries)
@@ -73,7 +75,8 @@ package final class Salvage {
 
     private func withDatabase<Result>(_ body: (Database) throws -> Result) throws -> Result {
         var options: Database.Options = Database.Options()
-        (options.noSync, options.mapCapacity) = (true, 1 << 40)
+        options.noSync = true
+        options.mapCapacity = 1 << 40
         let database: Database = try Database.open(workPath, on: disk, options: options)
         defer { try? database.close() }
         return try body(database)
@@ -91,7 +94,8 @@ package final class Salvage {
             bytes += (0..<items.count).reduce(0) { $0 + items.key(at: $1).count + items.value(at: $1).count }
             guard bytes >= Self.stepBytes else { return }
             try transaction.commit()
-            (transaction, bytes) = (try database.beginWrite(), 0)
+            transaction = try database.beginWrite()
+            bytes = 0
         }
         var hidden: [DamagedDatabase.Gap] = []
         for bucket in BackendBucket.shared {
@@ -118,7 +122,8 @@ package final class Salvage {
     private func rows(among items: SortedRun, within gaps: [DamagedDatabase.Gap]? = nil) -> SortedRun {
         var rows: SortedRun = SortedRun()
         for index in 0..<items.count {
-            let (key, value): ([UInt8], [UInt8]) = (Array(items.key(at: index)), Array(items.value(at: index)))
+            let key = Array(items.key(at: index))
+            let value = Array(items.value(at: index))
             if let gaps, !gaps.contains(where: { $0.contains(key) }) { continue }
             if let stored = StoredRecord.row(key: key.span, value: value.span)?.fields {
                 if stored.lease != 0 { leases.insert(stored.lease) }
@@ -215,7 +220,7 @@ package final class Salvage {
     // MARK: The log
 
     /// The entries that follow the rows without a gap. As in a recovery, those that may not be committed count, too.
-    private func readLog(behind applied: LogIndex?) -> [Entry] {
+    private func readLog(after applied: LogIndex?) -> [Entry] {
         guard let walDirectory, let applied else {
             report.logProblem = applied == nil ? "the position in the log is lost" : "there is no log"
             return []
@@ -242,7 +247,8 @@ package final class Salvage {
     /// Opens the rows as a server would, gives the keys of lost leases an end, and commits what `body` has changed.
     private func withStore(_ body: (KeyValueStore, _ commit: () throws -> Void) throws -> Void) throws {
         var options: BackendFile.Options = BackendFile.Options()
-        (options.syncs, options.mapCapacity) = (false, 1 << 40)
+        options.syncs = false
+        options.mapCapacity = 1 << 40
         let file: BackendFile = try BackendFile.open(workPath, on: disk, options: options)
         defer { try? file.close() }
         let backend: BufferedBackend = try BufferedBackend(try file.read())

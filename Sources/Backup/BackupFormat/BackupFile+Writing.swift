@@ -5,8 +5,8 @@ internal import Platform
 internal import Synchronization
 
 extension BackupFile {
-    /// Writes and syncs a file.
-    /// - Parameter content: passes the content to its argument, in pieces.
+    /// Writes a complete backup file at `path`, and syncs it.
+    /// - Parameter content: a closure that produces the file's content by passing it in pieces to its argument.
     package static func write(
         _ header: BackupHeader, to path: String, content: (([UInt8]) throws -> Void) throws -> Void
     ) throws {
@@ -15,9 +15,11 @@ extension BackupFile {
         try file.finish(with: header)
     }
 
-    /// A backup file that is being written. Its header comes last, when the size of the content is known.
+    /// A backup file that is being written. Call `append` for each piece of content and then `finish`, which fills in
+    /// the header at the start of the file once the size of the content is known.
     package final class Unfinished {
-        /// A snapshot is synced after this many bytes: one large sync at its end would delay those of the change files.
+        /// A snapshot is synced each time this many bytes have been written. One large sync at its end would delay the
+        /// syncs of the change files.
         private static let syncBytes: Int64 = 8 << 20
 
         private let file: any DiskFile
@@ -64,7 +66,7 @@ extension BackupFile {
 /// Syncs a file on another thread while it is being written. At most one sync is in flight.
 private final class BackgroundSync: Sendable {
     private let queue: DispatchQueue = DispatchQueue(label: "sync")
-    /// The error of a sync is kept here, because the kernel reports it only once.
+    /// The error of a failed sync. It is kept here because the kernel reports it only once.
     private let failure: Mutex<DiskError?> = Mutex(nil)
 
     func begin(_ file: any DiskFile) throws(DiskError) {

@@ -3,7 +3,8 @@ internal import MartletOperations
 internal import MartletStreams
 internal import Platform
 
-/// A file of a backup: a header, and content that is compressed and checksummed. Format: docs/formats/backup.md.
+/// Reads one file of a backup, which consists of a header and compressed, checksummed content. The initializer decodes
+/// the header, and `read` streams the content. Format: docs/formats/backup.md.
 package struct BackupFile {
     package let header: BackupHeader
     let path: String
@@ -28,8 +29,8 @@ package struct BackupFile {
         }
     }
 
-    /// Passes the uncompressed content to `take` in pieces. Call it only once.
-    /// - Throws: `BackupDamage`, possibly only after the last piece; and what `take` throws.
+    /// Passes the uncompressed content to `take` in pieces. Call this method only once per opened file.
+    /// - Throws: `BackupDamage`, possibly only after the last piece, or any error that `take` throws.
     package func read(_ take: ([UInt8]) throws -> Void) throws {
         var left: Int64 = header.contentBytes
         var refusal: (any Error)?

@@ -2,14 +2,14 @@ internal import Base
 internal import MartletEtcdProto
 internal import MartletStreams
 
-/// Why a file of a backup cannot be used.
+/// The error for a backup file that cannot be used because it is damaged, missing or unreadable.
 package struct BackupDamage: Error, CustomStringConvertible {
     package let path: String
     package let reason: String
     package let isMissing: Bool
-    /// The store has denied access to the file, so the file itself may be intact.
+    /// Whether the store has denied access to the file. The file itself may then be intact.
     package let isDenied: Bool
-    /// A later read may succeed: the file is denied, archived, or on a disk that fails.
+    /// Whether a later read may succeed, because access was denied, the file is archived, or its disk is failing.
     package let isUnavailable: Bool
 
     package init(
@@ -25,7 +25,8 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package var description: String { "\(path) cannot be used: \(reason)" }
 }
 
-/// The response to `AuthStatus`. Each change of users, roles or passwords raises it.
+/// The version of a cluster's users, as `AuthStatus` reports it: the auth revision, and whether authentication is
+/// enabled. Each change of users, roles or passwords raises the version.
 package struct UsersVersion: Comparable, Sendable {
     package var revision: UInt64
     package var isEnabled: Bool
@@ -35,15 +36,17 @@ package struct UsersVersion: Comparable, Sendable {
         self.isEnabled = isEnabled
     }
 
-    /// False without an auth revision: etcd 3.4 has none, and 0.3.0 recorded it only in snapshots.
+    /// Whether the auth revision is known. etcd 3.4 reports none, and Martlet 0.3.0 recorded it only in snapshots.
     package var isKnown: Bool { revision > 0 }
-    /// `auth enable` is the only change that does not raise the auth revision.
+    /// A single number that orders versions. It includes `isEnabled`, because `auth enable` is the only change that
+    /// does not raise the auth revision.
     var ordinal: UInt64 { revision << 1 | (isEnabled ? 1 : 0) }
 
     package static func < (left: Self, right: Self) -> Bool { left.ordinal < right.ordinal }
 }
 
-/// The beginning of each file: a skippable frame of zstd, in version 1 a gzip header. Format: docs/formats/backup.md.
+/// The header at the start of each backup file, which says what the file holds and where it belongs in its history. It
+/// is stored as a skippable zstd frame, or in format 1 as a gzip header. Format: docs/formats/backup.md.
 package struct BackupHeader: Equatable, Sendable {
     /// A snapshot's header is padded to this length, so that it can be filled in after the content is written.
     package static let snapshotBytes: Int = 256
@@ -64,7 +67,8 @@ package struct BackupHeader: Equatable, Sendable {
     /// The state of the history after this file.
     package var position: BackupPosition
     package var contentBytes: Int64
-    /// The chain checksum after the last change file, if mark or clock-step files have followed that; otherwise 0.
+    /// The chain checksum after the previous change file, if mark or clock-step files have followed that change file.
+    /// Otherwise the value is 0.
     package var changesBefore: UInt64 = 0
     /// The chain checksum before this file; nil in formats 1 and 2.
     package var chainBefore: UInt64?
@@ -114,6 +118,7 @@ package struct BackupHeader: Equatable, Sendable {
         return bytes
     }
 
+    /// Returns the length of a file's header in bytes.
     /// - Parameter start: the first `leastBytes` bytes of a file.
     /// - Throws: `MalformedBytes`.
     static func length(of start: [UInt8]) throws -> Int {
@@ -125,6 +130,7 @@ package struct BackupHeader: Equatable, Sendable {
         return 8 + (Int(start[4]) | Int(start[5]) << 8)
     }
 
+    /// Decodes the header at the start of a file, and verifies its checksum and its format version.
     /// - Parameter bytes: the start of the file, with at least the whole header.
     package init(decoding bytes: [UInt8], path: String) throws(BackupDamage) {
         func damage(_ reason: String) -> BackupDamage { BackupDamage(path: path, reason: reason) }

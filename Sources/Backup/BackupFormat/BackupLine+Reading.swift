@@ -1,17 +1,18 @@
-// The queries of a timeline that open its files. All others need only the file names.
+// This extension has the queries that open a timeline's files. The other queries need only the file names.
 extension BackupLine {
-    /// The timeline's end, from its last file, else its heartbeat, else the file before. Nil if none is readable.
+    /// Returns the position at the timeline's end. It comes from the last file's header, or else from the heartbeat, or
+    /// else from the header of the file before. Returns nil if none of them is readable.
     package func lastPosition() throws -> BackupPosition? {
         try (chain.last ?? snapshots.last).flatMap(header)?.position ?? heartbeats.last?.position
             ?? chain.dropLast().last.flatMap(header)?.position
     }
 
-    /// Nil if the file is missing or damaged.
+    /// Returns the header of a file of this timeline, or nil if the file is missing or damaged.
     package func header(_ name: BackupName) throws -> BackupHeader? {
         do { return try open(name).header } catch is BackupDamage { return nil }
     }
 
-    /// The users and leases in a mark file. Nil if the file is missing, damaged or empty.
+    /// Returns the users and leases in a mark file, or nil if the file is missing, damaged or empty.
     package func state(in mark: BackupName) throws -> MarkedState? {
         do { return mark.kind == .mark ? try MarkedState(reading: open(mark)) : nil } catch is BackupDamage {
             return nil
@@ -30,7 +31,7 @@ extension BackupLine {
         return file
     }
 
-    /// Passes the change files after `revision` to `take`, until that returns false or the timeline ends.
+    /// Passes the change files after `revision` to `take`, until `take` returns false or the timeline ends.
     /// - Throws: `BackupDamage`, also if a change file is missing.
     package mutating func forEachFile(after revision: Int64, take: (BackupFile) throws -> Bool) throws {
         let end: Int64 = lastRevision
@@ -56,7 +57,7 @@ extension BackupLine {
         }
     }
 
-    /// The same timeline from a new listing, since a running backup may have merged its change files.
+    /// Lists the store again, and returns this timeline's current files, since a running backup may have merged some.
     private func listedAgain() throws -> BackupLine {
         let last = chain.last { $0.kind == .changes }
         return try location.lines().last { line in
@@ -65,7 +66,8 @@ extension BackupLine {
         } ?? self
     }
 
-    /// The history's state just after a revision. Nil if the timeline lacks that revision, or its file is unreadable.
+    /// Returns the history's state just after `revision`, or nil if the timeline lacks that revision or its file is
+    /// unreadable.
     package func position(at revision: Int64) throws -> BackupPosition? {
         guard let index = chain.index(reaching: revision), chain[index].firstRevision <= revision else { return nil }
         do {
@@ -88,8 +90,8 @@ extension BackupLine {
         }
     }
 
-    /// The checksums of the last writes up to a revision; empty if unknown. If their change file is damaged, they come
-    /// from a later header, which repeats them.
+    /// Returns the checksums of the last revisions up to `revision`, or an empty array if they are unknown. If their
+    /// change file is damaged, the checksums come from a later file's header, which repeats them.
     package func checksums(upTo revision: Int64) throws -> [UInt32] {
         if let position = try position(at: revision) { return position.checksums }
         let rest = chain.drop { $0.revision < revision }.prefix { $0.revision - revision < ChangeBatch.overlap }

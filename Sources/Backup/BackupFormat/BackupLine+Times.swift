@@ -1,6 +1,7 @@
-// Time lookups for point-in-time recovery. Clock steps divide a timeline into periods, in which times only ascend.
+// This extension looks up times for point-in-time recovery. Clock steps (jumps of the backup's wall clock) divide a
+// timeline into periods, and within a period the recorded times never decrease.
 extension BackupLine {
-    /// A clock reading, and the number of clock steps before it.
+    /// An unambiguous point in time on a timeline: a wall-clock reading, and the number of clock steps before it.
     package struct Moment {
         package let time: Int64
         package let period: Int
@@ -26,7 +27,7 @@ extension BackupLine {
         return times.compactMap(\.self).min() ?? start
     }
 
-    /// When the backup received the timeline's last file. In formats 1 and 2, only readable files count.
+    /// The time at which the backup received the timeline's last file. In formats 1 and 2, only readable files count.
     package var endTime: Int64 {
         if isLinked, let last = chain.last, last.kind != .snapshot { return last.time }
         let newest: BackupName? = chain.last { $0.kind == .changes && $0.revision > steps.last?.revision ?? 0 }
@@ -45,10 +46,12 @@ extension BackupLine {
     /// The last time at which the backup is known to have reached its cluster.
     package var lastContact: Int64 { heartbeats.map(\.confirmed).reduce(max(start, endTime), max) }
 
-    /// It changes when the timeline's backup writes a file or reaches its cluster again.
+    /// A checksum that identifies the timeline's present end. It changes whenever the timeline's backup writes a file
+    /// or reaches its cluster again.
     package var fingerprint: UInt64 { ChainLink.extend(chain.last?.link?.after ?? 0, by: UInt64(confirmedTime)) }
 
-    /// The periods in which the clock has shown `time`: several if it was set back. The last period has no end.
+    /// Returns one moment for each period in which the backup's clock showed `time`. There are several if the clock was
+    /// set back. The last period has no end.
     package func moments(at time: Int64) -> [Moment] {
         (0...steps.count).filter { period in
             (period == 0 ? firstTime : steps[period - 1].to) <= time
@@ -56,12 +59,14 @@ extension BackupLine {
         }.map { Moment(time: time, period: $0) }
     }
 
+    /// Whether the backup had received `file` by `moment`.
     package func had(_ file: BackupName, at moment: Moment) -> Bool {
         (period(of: file), file.time) <= (moment.period, moment.time)
     }
 
-    /// The last revision that the backup had received at a moment, and when it received its last file or write.
-    /// - Returns: `isCertain` if the backup was connected then; `damage` if the next change file is unusable.
+    /// Returns the last revision that the backup had received at `moment`, and when it received its last file or write.
+    /// - Returns: in addition `isCertain`, which is true if the backup was connected at that moment, and `damage`,
+    ///   which is set if the next change file is unusable.
     package func state(at moment: Moment) throws -> (
         revision: Int64, time: Int64, isCertain: Bool, damage: BackupDamage?
     ) {
@@ -92,7 +97,8 @@ extension BackupLine {
         } catch let damage as BackupDamage {
             return (revision, time, false, damage)
         }
-        // If only users changed during an outage, no change file shows it. The next file's header has its start.
+        // If only users changed during an outage, no change file shows that outage. The header of the next file records
+        // when it began.
         if isLinked, case let rest = chain.drop(while: { had($0, at: moment) }),
             let next = try rest.first.flatMap(header)?.position, time <= next.outageTime, next.outageTime < moment.time
         {

@@ -4,24 +4,26 @@ internal import Base
 /// timelines if change files are missing, or if a cloned or reverted host has forked it. Formats 1 and 2 have no chain
 /// checksum, so their files count as one timeline, which may have gaps.
 package struct BackupLine: Sendable {
-    /// The start time of its history, which identifies that history.
+    /// The start time of the timeline's history, which identifies that history.
     package let start: Int64
     package let location: BackupLocation
-    /// The change, mark and clock-step files, oldest first. A snapshot takes the place of its lost mark file.
+    /// The timeline's change, mark and clock-step files, oldest first. If a mark file is lost, its snapshot takes its
+    /// place in this list.
     package let chain: [BackupName]
-    /// The base backups that a restore can start from, oldest first.
+    /// The snapshots that a restore can start from, oldest first.
     package let snapshots: [BackupName]
     package let steps: [ClockStep]
-    /// Small change files whose revisions are also in a merged file.
+    /// The small change files whose revisions are also in a merged file.
     package let superseded: [BackupName]
-    /// The heartbeats of its history, oldest first. Each clone of the backup's directory writes its own.
+    /// The heartbeats of the timeline's history, oldest first. Each clone of the backup's directory writes its own.
     package private(set) var heartbeats: [Heartbeat] = []
-    /// The heartbeats of other histories in the store, of which all other files are lost.
+    /// The heartbeats of other histories in the store that have lost all their other files.
     package private(set) var orphanedHeartbeats: [Heartbeat] = []
     /// The files in `chain` that directly follow a lost mark or clock-step file.
     package private(set) var afterLostMarks: [BackupName] = []
     package private(set) var lacksClockStep: Bool = false
-    /// The value for `--history`: the history's name, with `@ID` if that has several timelines to restore.
+    /// The value of `--history` that selects this timeline: the history's name, followed by `@ID` if the history has
+    /// several timelines to restore.
     package private(set) var name: String
     /// The paths of the history's files. A file has several if it is stored both encrypted and unencrypted.
     private let paths: [BackupName: [String]]
@@ -30,20 +32,24 @@ package struct BackupLine: Sendable {
 
     package var history: String { BackupName.history(start) }
     package var path: String { "\(location.store.name)/\(history)" }
+    /// Whether the timeline's files carry chain checksums. Files of formats 1 and 2 do not.
     package var isLinked: Bool { chain.first?.link != nil }
     /// The highest revision in the timeline's files, even if no snapshot leads to it.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
-    /// All files, snapshots first: an interrupted removal then leaves no snapshot without its change files.
+    /// All files of the timeline. Snapshots come first, so that an interrupted removal leaves no snapshot without its
+    /// change files.
     package var files: [BackupName] { snapshots + superseded + chain.filter { $0.kind != .snapshot } + stepFiles }
     package var allPaths: [String] { files.flatMap(storedPaths) }
 
-    /// Finds the timelines without opening a file, so leftovers of a merge are never taken for forks.
+    /// Groups paths into timelines without opening a file. Small change files that end within a merged file are assumed
+    /// to be that file's inputs, and are never taken for a fork.
     package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [BackupLine] {
         all(paths, at: location) { _, _ in true }
     }
 
-    /// Finds the timelines, sorted by history and last revision. Paths that are not backup files are ignored.
-    /// - Parameter isPart: whether a merged file, passed as a timeline, contains a change file. If not, it is a fork.
+    /// Groups paths into timelines, sorted by history and last revision. Paths that are not backup files are ignored.
+    /// - Parameter isPart: tells whether a merged file, passed as a timeline of one file, contains a change file. If it
+    ///   does not, the change file belongs to a fork.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
         presuming isPart: (BackupLine, BackupName) throws -> Bool
@@ -104,7 +110,7 @@ package struct BackupLine: Sendable {
         return parts
     }
 
-    /// Names each timeline of a forked history after its first file that no other timeline has.
+    /// Gives each timeline of a forked history a unique name, derived from its first file that no other timeline has.
     private static func named(_ lines: [BackupLine]) -> [BackupLine] {
         var result: [BackupLine] = lines
         for (start, indices) in Dictionary(grouping: lines.indices, by: { lines[$0].start }) {
@@ -127,7 +133,7 @@ package struct BackupLine: Sendable {
         return result
     }
 
-    /// Whether the heartbeat's chain checksum is that after one of this timeline's files.
+    /// Whether a heartbeat belongs to this timeline: its chain checksum is the one after one of the timeline's files.
     package func has(_ beat: Heartbeat) -> Bool { chain.contains { $0.link?.after == beat.position.chain } }
 
     package func isSame(as other: BackupLine) -> Bool { start == other.start && chain == other.chain }
@@ -149,7 +155,8 @@ package struct BackupLine: Sendable {
                     !old.chain.contains(first), let next = try line.header(first),
                     let end = try old.chain.last.flatMap(old.header)?.position
                 else { continue }
-                // 0.3.0 wrote no `changesBefore`, but a short change file repeats the checksums of earlier revisions.
+                // Martlet 0.3.0 wrote no `changesBefore`. Its files are joined by the checksums of earlier revisions,
+                // which the header of a short change file repeats.
                 let overlaps = end.origin.history == 0 && next.position.checksums.count > first.revision - end.revision
                 guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)),
                     end.users <= next.position.users || !next.position.users.isKnown
@@ -169,7 +176,7 @@ package struct BackupLine: Sendable {
         return joined.count == lines.count ? lines : named(joined)
     }
 
-    /// The change files after `revision`, up to the first gap.
+    /// Returns the change files after `revision`, up to the first gap.
     package func changes(after revision: Int64) -> [BackupName] {
         var found: [BackupName] = []
         var reached = revision
@@ -180,10 +187,10 @@ package struct BackupLine: Sendable {
         return found
     }
 
-    /// The highest revision that replaying the change files after `revision` restores.
+    /// Returns the highest revision that a replay of the change files after `revision` can restore.
     package func reach(from revision: Int64) -> Int64 { changes(after: revision).last?.revision ?? revision }
 
-    /// The error that names the files missing after a revision.
+    /// Returns the error that names the files that are missing after `revision`.
     package func gap(after revision: Int64) -> BackupDamage {
         let next: Int64 = chain.first { $0.firstRevision > revision }?.revisionBefore ?? lastRevision
         guard next > revision else {
@@ -195,7 +202,7 @@ package struct BackupLine: Sendable {
             reason: "it is missing, or several files with these revisions are")
     }
 
-    /// The change, mark and clock-step files that restores from the snapshot `base` need; oldest first.
+    /// Returns the change, mark and clock-step files that restores from the snapshot `base` need, oldest first.
     package func needed(from base: BackupName) -> [BackupName] {
         let rest: ArraySlice<BackupName> = chain.drop { file in
             let isOwnMark: Bool = file.link != nil && file.link == base.link
@@ -204,13 +211,13 @@ package struct BackupLine: Sendable {
         return rest.filter { $0.kind != .snapshot } + stepFiles.filter { $0.steps > base.steps }
     }
 
-    /// The mark files after the snapshot `base` whose own snapshots are missing, or still being written.
+    /// Returns the mark files after the snapshot `base` whose own snapshots are missing or still being written.
     package func marksWithoutSnapshot(after base: BackupName) -> [BackupName] {
         let present: Set<ChainLink?> = Set(snapshots.map(\.link))
         return needed(from: base).filter { $0.kind == .mark && !present.contains($0.link) }
     }
 
-    /// The paths of a file in the store; empty if it is missing.
+    /// Returns the paths under which the store has `file`, or an empty array if the file is missing.
     package func storedPaths(of file: BackupName) -> [String] { paths[file]?.sorted() ?? [] }
 
     func storedPath(of file: BackupName) -> String { paths[file]?.min() ?? "\(history)/\(file)" }

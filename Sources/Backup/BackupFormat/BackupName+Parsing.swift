@@ -6,7 +6,7 @@ internal import MartletBackend
 extension BackupName {
     private typealias Word = ArraySlice<UInt8>
 
-    /// Parses a file name of any format, encrypted or not. Nil if it is not the name of a backup file.
+    /// Parses a file name of any format, encrypted or not. Returns nil if it is not the name of a backup file.
     package init?(_ name: some StringProtocol) {
         let bytes: [UInt8] = Array(name.utf8)
         let stem: Word = bytes[..<(bytes.firstIndex(of: UInt8(ascii: ".")) ?? 0)]
@@ -56,17 +56,17 @@ extension BackupName {
             kind, range[0]...last, time: clock.last ?? 0, steps: Int(number), steppedFrom: clock.first ?? 0, link: link)
     }
 
-    /// The start time of the history whose directory a path begins with.
+    /// Returns the start time of the history whose directory `path` begins with.
     package static func history(of path: String) -> Int64? {
         let bytes: [UInt8] = Array(path.utf8)
         guard path.hasPrefix("history-") else { return nil }
         return time(bytes["history-".utf8.count..<(bytes.firstIndex(of: UInt8(ascii: "/")) ?? bytes.count)])
     }
 
-    /// The file that a path `HISTORY/FILE` ends with.
+    /// Parses the file name in a path of the form `HISTORY/FILE`.
     package static func file(of path: String) -> BackupName? { parse(path: path)?.file }
 
-    /// Nil unless the path is `HISTORY/FILE`.
+    /// Parses a path of the form `HISTORY/FILE`, and returns nil for any other path.
     package static func parse(path: String) -> (history: Int64, file: BackupName)? {
         guard let history = history(of: path), let slash = path.utf8.firstIndex(of: UInt8(ascii: "/")) else {
             return nil
@@ -77,7 +77,7 @@ extension BackupName {
     private static let endings: [String] = [".zst", ".zst" + encrypted, ".gz", ".gz" + encrypted]
     private static let snapshotEndings: [String] = endings.map { ".db" + $0 }
 
-    /// A positive decimal number that is padded with zeros to `width` digits, and no further.
+    /// Parses a positive decimal number that is padded with zeros to `width` digits, and no further.
     private static func number(_ word: Word, width: Int, below limit: Int64) -> Int64? {
         guard word.count == width || (word.count > width && word.count < 20 && word.first != UInt8(ascii: "0"))
         else { return nil }

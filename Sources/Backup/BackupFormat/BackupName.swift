@@ -1,6 +1,7 @@
 internal import Base
 
-/// The clock of the backup's host was set. Times are milliseconds since 1970.
+/// Records that the wall clock of the backup's host jumped, so that a restore to a time can allow for the jump. Times
+/// are milliseconds since 1970.
 package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
     /// The step's number within its history, from 1.
     package let number: Int
@@ -15,7 +16,8 @@ package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// A history's running checksum before and after a file. A file follows the one whose `after` is its `before`.
+/// A history's running checksum (the chain checksum) before and after one file. Links put the files in order: a file
+/// follows the one whose `after` equals its `before`.
 package struct ChainLink: Hashable, Sendable {
     package let before: UInt64
     package let after: UInt64
@@ -25,7 +27,8 @@ package struct ChainLink: Hashable, Sendable {
         self.after = after
     }
 
-    /// Adds numbers to a chain checksum. Each round is SplitMix64's, a bijection, so different chains stay different.
+    /// Mixes numbers into a chain checksum. Each number takes one round of SplitMix64, which is a bijection, so
+    /// different chains stay different.
     package static func extend(_ chain: UInt64, by numbers: UInt64...) -> UInt64 {
         var value: UInt64 = chain
         for number in numbers {
@@ -37,14 +40,15 @@ package struct ChainLink: Hashable, Sendable {
         return value
     }
 
-    /// Adds a snapshot to a chain checksum, which gives the checksum after its mark file.
+    /// Mixes a snapshot into a chain checksum, and returns the checksum after the snapshot's mark file.
     /// - Parameter tail: the snapshot's last bytes, which are part of its SHA-256.
     package static func extend(_ chain: UInt64, bySnapshotEnding tail: [UInt8], of time: Int64) -> UInt64 {
         extend(chain, by: UInt64(bigEndianBytes: tail.suffix(8)), UInt64(time))
     }
 }
 
-/// The name of a file in a history's directory. Format: docs/formats/backup.md.
+/// The parsed name of a file in a history's directory. It has the file's kind, revisions, time and chain checksums, so
+/// a listing is enough to sort files into timelines. Format: docs/formats/backup.md.
 package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: UInt64, Sendable { case snapshot = 1, changes, mark, step }
 
@@ -54,16 +58,17 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     /// The first revision of a change file. For other files it equals `revision`.
     package let firstRevision: Int64
     package var revision: Int64
-    /// When the backup received the last revision, or a snapshot's first bytes; 0 for changes of formats 1 and 2.
+    /// The time at which the backup received the file's last revision, or a snapshot's first bytes. It is 0 for change
+    /// files of formats 1 and 2.
     package var time: Int64
-    /// A clock-step file's number; for a snapshot, the number of clock steps before it.
+    /// For a clock-step file, the number of its step. For a snapshot, the number of clock steps before it.
     package let steps: Int
     /// For a clock-step file: the time that the clock would have shown without the step.
     package let steppedFrom: Int64
-    /// Nil in formats 1 and 2.
+    /// The chain checksums before and after the file, or nil in formats 1 and 2, which have none.
     package let link: ChainLink?
 
-    /// Ignores the arguments that the names of this kind of file do not contain.
+    /// Creates a file name. Arguments that the names of this kind of file do not contain are ignored.
     package init(
         _ kind: Kind, _ revisions: ClosedRange<Int64>, time: Int64, steps: Int = 0, steppedFrom: Int64 = 0,
         link: ChainLink?
@@ -77,7 +82,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
         self.steppedFrom = kind == .step ? steppedFrom : 0
     }
 
-    /// The name of a history's directory.
+    /// Returns the directory name of the history that began at `start`.
     package static func history(_ start: Int64) -> String { "history-\(text(time: start))" }
 
     package var description: String { stem + ".zst" }
@@ -112,7 +117,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
         return String(repeating: "0", count: max(0, 12 - digits.utf8.count)) + digits
     }
 
-    /// A time for a file name. It has no colons, which some file systems and object stores refuse.
+    /// Formats a time for a file name, without colons, which some file systems and object stores refuse.
     private static func text(time: Int64) -> String {
         let marks: [UInt8] = Array("-:.".utf8)
         return String(decoding: RFC3339.text(milliseconds: time).utf8.filter { !marks.contains($0) }, as: UTF8.self)
@@ -120,7 +125,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
 }
 
 extension BackupHeader {
-    /// The file name that belongs to this header. Nil if its first revision is above its last.
+    /// The file name that belongs to this header, or nil if the header's first revision is above its last.
     package var name: BackupName? {
         guard firstRevision <= position.revision else { return nil }
         return BackupName(

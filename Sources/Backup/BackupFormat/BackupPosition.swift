@@ -1,7 +1,8 @@
-/// The cluster's revision and raft index when this directory began to back it up. A later history inherits the origin
-/// unless a fact shows that it is of another cluster.
+/// The cluster's revision and raft index when a backup directory began to record it. Origins help to tell histories of
+/// one cluster from those of different clusters: a later history inherits the origin unless there is evidence that it
+/// belongs to another cluster.
 package struct BackupOrigin: Equatable, Sendable {
-    /// The start time of the cluster's first history; 0 in files of 0.3.0 and earlier.
+    /// The start time of the cluster's first history. It is 0 in files of Martlet 0.3.0 and earlier.
     package let history: Int64
     package let revision: Int64
     package let raftIndex: UInt64
@@ -14,17 +15,19 @@ package struct BackupOrigin: Equatable, Sendable {
 
     var fields: [UInt64] { [UInt64(history), UInt64(revision), raftIndex] }
 
-    /// Whether a restore has reset the raft index: it is below the bootstrap's three entries plus one per write.
+    /// Whether the cluster was restored from a snapshot, which resets the raft index. Without a restore, the index is
+    /// at least the three entries of the bootstrap plus one entry per write.
     package var isRestored: Bool { UInt64(revision) + 2 > raftIndex }
 
-    /// Each write takes a raft entry, so the revisions up to this one must have come from a restore.
+    /// The revision up to which the cluster's data must have come from a restore, since each write takes a raft entry.
     package var restoredRevision: Int64 { revision - Int64(clamping: raftIndex) }
 
     package func isRestored(since old: Self) -> Bool {
         isRestored && !old.isRestored && !old.isUnrelated && revision > old.revision
     }
 
-    /// The verdict that the cluster's keys contradict the earlier histories: it shares no revision with them.
+    /// This origin with revision 0, which records that the cluster's keys contradict the earlier histories, so that it
+    /// shares no revision with them.
     package var unrelated: Self { Self(history: history, revision: 0, raftIndex: raftIndex) }
     package var isUnrelated: Bool { history > 0 && revision == 0 }
 }
@@ -42,17 +45,19 @@ package enum UsersCheck: UInt64, Sendable {
     case reconnected
 
     package var hasAnswer: Bool { self == .answered || self == .reconnected }
-    /// Whether a restore of the newest state refuses, because the users may be outdated.
+    /// Whether the recorded users may be outdated, so that a restore of the newest state refuses.
     package var isInDoubt: Bool { self == .overdue || self == .reconnected }
 }
 
-/// A checksum of the users and roles. A reverted cluster reuses auth revisions, so those alone do not identify them.
+/// A checksum of a cluster's users and roles. The auth revision alone does not identify them, because a cluster that
+/// was reverted to an earlier state uses the same auth revisions again.
 package struct UsersChecksum: Equatable, Sendable {
-    /// 0 in files of 0.3.0 and earlier, and before a history's first snapshot.
+    /// The packed checksum. It is 0 in files of Martlet 0.3.0 and earlier, and before a history's first snapshot.
     let rawValue: UInt64
 
     package init(rawValue: UInt64 = 0) { self.rawValue = rawValue }
 
+    /// Packs the checksums of the users together with the low bits of their auth revision.
     /// - Parameter names: a checksum that leaves out the password hashes.
     package init(_ checksum: UInt32, names: UInt16, at version: UsersVersion) {
         rawValue = version.ordinal << 48 | UInt64(names) << 32 | UInt64(checksum)
@@ -67,35 +72,40 @@ package struct UsersChecksum: Equatable, Sendable {
 package struct BackupPosition: Equatable, Sendable {
     package var clusterID: UInt64 = 0
     package var revision: Int64 = 1
-    /// Milliseconds since 1970.
+    /// The wall-clock time of this position, in milliseconds since 1970.
     package var time: Int64 = 0
-    /// Milliseconds for which backups have run in this directory, by a monotonic clock; 0 in format 1.
+    /// The total milliseconds for which backups have run in this directory, by a monotonic clock. It is 0 in format 1.
     package var runTime: Int64 = 0
     /// The last revision that was stored without the TTL of one of its leases, because the cluster did not answer.
     package var lacksLeasesAt: Int64 = 0
-    /// A raft index that the cluster had committed. A restore resets the index, so a lower one reveals it.
+    /// A raft index that the cluster had committed. A restore resets the index, so a lower index later reveals a
+    /// restore.
     package var raftIndex: UInt64 = 0
     /// The checksums of the last revisions, the newest at the end.
     package var checksums: [UInt32] = []
-    /// The running checksum of all that the history has recorded; see `ChainLink`.
+    /// The chain checksum: a running checksum of all that the history has recorded. See `ChainLink`.
     package var chain: UInt64 = 0
     /// The number of clock steps so far.
     package var steps: Int = 0
     /// A checksum of the `--encrypt-to` keys of the history; 0 if it is not encrypted.
     package var recipients: UInt32 = 0
-    /// The cluster's auth revision at the last request.
+    /// The cluster's auth revision when the backup last asked for it.
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
-    /// The checksum of the users in the last snapshot, and so in its mark file.
+    /// The checksum of the users in the last snapshot, which are also the users in that snapshot's mark file.
     package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
-    /// Whether `origin` has the writer's verdict on the earlier histories. 0.4.0 gave none.
+    /// Whether the backup has compared a snapshot with the earlier histories (the lineage check), and has recorded the
+    /// result in `origin`. Martlet 0.4.0 made no such check.
     package var isJudged: Bool = false
-    /// The fingerprint of the fork that this timeline replaces, or 0. 0.4.0 also recorded a former host's history.
+    /// The `fingerprint` of the forked timeline that this timeline replaces, or 0. Martlet 0.4.0 also recorded a former
+    /// host's history here.
     package var predecessor: UInt64 = 0
-    /// The last contacts of the histories that the writer has found in conflict with its own, or 0...0.
+    /// Identifies the other histories that the backup has found in conflict with its own, by the range of the times at
+    /// which they last reached their cluster. It is 0...0 if there are none.
     package var rivals: ClosedRange<Int64> = 0...0
-    /// The last disconnection: the writes up to `outageRevision` were made at unknown times after `outageTime`.
+    /// The start of the backup's last disconnection from the cluster. The writes up to `outageRevision` were made at
+    /// unknown times after `outageTime`.
     package var outageTime: Int64 = 0
     package var outageRevision: Int64 = 0
     /// If mark or clock-step files follow the last revision, the chain checksum before them; otherwise 0.
@@ -109,6 +119,7 @@ package struct BackupPosition: Equatable, Sendable {
 
     package init() {}
 
+    /// Moves the position to the next revision, and mixes that revision into the chain checksum.
     /// - Parameter time: when the backup received the revision.
     package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
         self.revision = revision
@@ -124,12 +135,13 @@ package struct BackupPosition: Equatable, Sendable {
         usersChecksum != other.usersChecksum && [self, other].allSatisfy { $0.usersChecksum.belongs(to: users) }
     }
 
-    /// The same, but ignoring passwords: each member of etcd 3.4 salts its own hashes, and keeps them after an upgrade.
+    /// Whether the positions have different names of users or roles for the same auth revision. Passwords are ignored,
+    /// because each member of etcd 3.4 salts its own hashes and keeps them after an upgrade.
     package func contradictsUserNames(of other: BackupPosition) -> Bool {
         contradictsUsers(of: other) && usersChecksum.rawValue >> 32 != other.usersChecksum.rawValue >> 32
     }
 
-    /// Whether both are of one cluster, and have the same checksums for the revisions that both know.
+    /// Whether both positions have the same cluster ID, and the same checksums for the revisions that both know.
     package func agrees(with other: BackupPosition) -> Bool {
         let shared: Int64 = min(revision, other.revision)
         let ours: ArraySlice<UInt32> = checksums.dropLast(Int(clamping: revision - shared))

@@ -12,7 +12,7 @@ package struct RevisionChanges: Sendable {
     }
 
     package let revision: Int64
-    /// The leases that its keys are attached to.
+    /// The IDs of the leases that this revision's keys are attached to.
     private(set) var leases: [Int64] = []
     private(set) var rows: [UInt8] = []
 
@@ -35,7 +35,8 @@ package struct RevisionChanges: Sendable {
     package var checksum: UInt32 { CRC32C.checksum(rows) }
 }
 
-/// A change, mark or clock-step file while it is still in memory. Format: docs/formats/backup.md.
+/// A change, mark or clock-step file while it is still in memory. The backup appends revisions to a batch, and then
+/// writes its `header` and `content` to disk. Format: docs/formats/backup.md.
 package struct ChangeBatch: Sendable {
     enum Field {
         static let lease: Int = 1
@@ -63,7 +64,7 @@ package struct ChangeBatch: Sendable {
         self.position = position
     }
 
-    /// A mark file, which records where a snapshot lies among the change files.
+    /// Creates the batch for a mark file, which records where a snapshot lies among the change files.
     /// - Parameter snapshot: the snapshot's last bytes, and when its first bytes arrived.
     package init(
         marking snapshot: (tail: [UInt8], time: Int64), with state: MarkedState?, after position: BackupPosition,
@@ -100,6 +101,7 @@ package struct ChangeBatch: Sendable {
     package var isEmpty: Bool { revisions.isEmpty }
     package var byteCount: Int { revisions.count }
 
+    /// Adds the next revision to the batch.
     /// - Parameter time: when the backup received the revision.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) {
         precondition(changes.revision == position.revision + 1, "a gap before revision \(changes.revision)")
@@ -116,6 +118,7 @@ package struct ChangeBatch: Sendable {
         revisions += changes.rows
     }
 
+    /// Returns the uncompressed content of the batch's file.
     /// - Parameter timesToLive: the granted TTL in seconds by lease ID, where it is known.
     package func content(timesToLive: [Int64: Int64]) -> [UInt8] {
         var bytes: [UInt8] = marked

@@ -1,37 +1,42 @@
 package import MartletStreams
 
-/// A directory or bucket with backup files, at paths `HISTORY/FILE`. Calls block, and are thread-safe.
+/// A directory or bucket that holds backup files at paths of the form `HISTORY/FILE`. Its methods block, and are
+/// thread-safe.
 package protocol FileStore: Sendable {
-    /// The directory or the URL.
+    /// The directory's path or the bucket's URL.
     var name: String { get }
-    /// The paths of the files of all histories.
+    /// Returns the paths of the files of all histories.
     func list() throws -> [String]
-    /// The size of each file in bytes, by path.
+    /// Returns the size of each file in bytes, by path.
     func sizes() throws -> [String: Int64]
+    /// Opens a file for reading.
     /// - Throws: `BackupDamage` if the file is missing or unreadable, here or while reading; another error if the store
     ///   is unreachable.
     func open(_ path: String) throws -> any ByteSource
     /// Writes a file. Readers see it only when it is complete and durable.
     /// - Parameter size: an estimate of its size in bytes.
     func write(_ source: any ByteSource, size: Int64, to path: String) throws
-    /// A missing file is no error.
+    /// Removes a file. It is not an error if the file is missing.
     func remove(_ path: String) throws
 }
 
-/// An error of a ``FileStore`` that can tell whether waiting may help.
+/// An error of a ``FileStore`` that can tell whether a retry may help.
 package protocol StoreFailure: Error {
-    /// Whether the store has answered that it will not do this, as for a wrong key or bucket.
+    /// Whether the store has rejected the request for a reason that a retry does not fix, such as a wrong key or
+    /// bucket.
     var isLasting: Bool { get }
 }
 
 /// A store to restore from, with the keys that decrypt its files.
 package struct BackupLocation: Sendable {
-    /// The newest leftovers of merges in a history, up to this number, are checked for forks; see `LinkedFiles`.
+    /// The number of partial copies per history, newest first, that are checked for being a fork. A partial copy is a
+    /// run of small change files that ends within a merged file; see `LinkedFiles`.
     private static let checkedPartialCopies: Int = 32
 
     package let store: any FileStore
     package let identities: [AgeIdentity]
-    /// Treats encrypted files as unreadable instead of failing. A running backup has no decryption key.
+    /// Whether encrypted files count as unreadable instead of causing an error. A running backup sets this, because it
+    /// has no decryption key.
     package var skipsEncrypted: Bool = false
 
     package init(_ store: any FileStore, identities: [AgeIdentity] = []) {
@@ -40,7 +45,8 @@ package struct BackupLocation: Sendable {
     }
 
     /// Lists the store, and returns its timelines, sorted by history and last revision.
-    /// - Parameter matters: whether the leftovers of a merged file must be checked for a fork, even if they are old.
+    /// - Parameter matters: tells for a merged file whether the small change files that end within it must be checked
+    ///   for a fork, even if they are old.
     package func lines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [BackupLine] {
         func link(_ paths: [String]) throws -> [BackupLine] {
             var counts: [Int64: Int] = [:]
@@ -58,7 +64,8 @@ package struct BackupLocation: Sendable {
         return mayHaveGap ? try BackupLine.joining(link(secondListing(after: paths, lines))) : lines
     }
 
-    /// Lists again, up to the same revisions. Listings are not atomic, so a gap may be a file that was being added.
+    /// Lists the store again, ignoring files beyond the revisions of the first listing. Listings are not atomic, so a
+    /// gap in the first one may be a file that was just being added.
     private func secondListing(after listed: [String], _ lines: [BackupLine]) throws -> [String] {
         let known: Set<String> = Set(listed)
         let ends: [Int64: Int64] = Dictionary(lines.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)

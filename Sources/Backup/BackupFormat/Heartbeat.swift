@@ -1,25 +1,29 @@
 package import MartletStreams
 
-/// The record that a running backup renews, also while its cluster is idle or unreachable. All facts are in the file's
-/// name, so a listing shows them without a decryption key. Format: docs/formats/backup.md.
+/// A file that a running backup replaces periodically, even while its cluster is idle or unreachable. It shows that the
+/// backup is alive and how far its history reaches. All fields are in the file's name, so a listing shows them without
+/// a decryption key. Format: docs/formats/backup.md.
 package struct Heartbeat: Sendable {
-    /// Milliseconds between two heartbeats, and without one until a backup no longer counts as running.
+    /// The milliseconds between two heartbeats. After `timeout` milliseconds without a heartbeat, a backup no longer
+    /// counts as running.
     package static let interval: Int64 = 10_000
     package static let timeout: Int64 = 30_000
 
     package let history: Int64
     package var time: Int64
-    /// The backup has shut down cleanly, or has begun another history.
+    /// Whether the backup has shut down cleanly, or has begun another history.
     package var isFinal: Bool = false
     /// The end of the history in the backup's local directory.
     package var position: BackupPosition
     /// The last time at which the cluster answered, and the history had all its writes.
     package var confirmed: Int64 = 0
-    /// Another backup's newest history that this one saw in the store while its own cluster still answered, or 0.
+    /// The start time of the newest history of another backup that this backup saw in the store while its own cluster
+    /// still answered, or 0.
     package var witnessed: Int64 = 0
     /// The revision up to which the store had received the history.
     package var stored: Int64
-    /// The chain checksum of the oldest retained snapshot, or 0. Without it, that file's loss would look like expiry.
+    /// The chain checksum of the oldest retained snapshot, or 0. Without this field, the loss of that snapshot would
+    /// look like normal expiry.
     package var base: UInt64 = 0
 
     package init(history: Int64, at position: BackupPosition, time: Int64) {
@@ -33,7 +37,7 @@ package struct Heartbeat: Sendable {
         guard let history = BackupName.history(of: path) else { return nil }
         let fields = path.split(separator: "-").dropFirst(2).compactMap { UInt64($0, radix: 16) }
         guard fields.count >= 14 else { return nil }
-        // A number that could overflow a sum is capped, and then fails the comparison with the path.
+        // A number that could overflow a sum is capped here. The comparison with `path` below then rejects the name.
         let signed = fields.map { Int64(min($0, 1 << 62)) }
         self.init(history: history, at: BackupPosition(), time: signed[0])
         isFinal = fields[1] == 1
@@ -53,7 +57,8 @@ package struct Heartbeat: Sendable {
         guard self.path == path else { return nil }
     }
 
-    /// `alive` sorts first, so a paged listing never returns a heartbeat that is newer than its change files.
+    /// The heartbeat's path in the store. The prefix `alive` sorts before all other files, so a paged listing never
+    /// returns a heartbeat that is newer than the listed change files.
     package var path: String {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
@@ -63,7 +68,8 @@ package struct Heartbeat: Sendable {
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 
-    /// Empty objects count as missing, so the file has one byte. An uploaded one may have its backup's `--keep`.
+    /// The content of the heartbeat's file: one line feed, because empty objects count as missing. An uploaded
+    /// heartbeat may hold its backup's `--keep` instead.
     package var content: any ByteSource { BufferedSource(holding: [10]) }
 
     package func isFresh(at now: Int64) -> Bool { !isFinal && abs(now - time) < Self.timeout }

@@ -1,15 +1,15 @@
-/// Sorts one history's files into timelines by their chain checksums. It opens no file.
+/// Sorts one history's files into timelines by the chain checksums in their names, without opening a file.
 struct LinkedFiles {
     /// The files of one timeline.
     struct Parts {
         var chain: [BackupName] = []
-        /// Snapshots, and small change files whose revisions are also in a merged file.
+        /// The timeline's snapshots, and its small change files whose revisions are also in a merged file.
         var others: [BackupName] = []
     }
 
-    /// For each chain checksum, the file that a timeline uses to reach it.
+    /// For each chain checksum, the preferred file among those that end with that checksum.
     private var leading: [UInt64: BackupName] = [:]
-    /// The other files that end with the same chain checksum.
+    /// For each chain checksum, the files that end with it but were not chosen for `leading`.
     private var alternatives: [UInt64: [BackupName]] = [:]
     /// The last file of each timeline, the highest revision first.
     private var ends: [BackupName] = []
@@ -35,9 +35,12 @@ struct LinkedFiles {
         (file.kind == .snapshot ? 1 : 0, file.firstRevision, file.time, file.link?.before ?? 0)
     }
 
-    /// An offshoot is a run of change files that ends within a merged file's revisions: usually the merge's inputs,
-    /// which `rclone copy` keeps, but possibly a fork. Only the merged file's content tells which.
-    /// - Parameter isPart: gets an offshoot's last file and the merged file. False makes the offshoot a timeline.
+    /// Returns the files of each timeline.
+    ///
+    /// A partial copy is a run of change files that ends within a merged file's revisions. Usually those files are the
+    /// merge's inputs, which `rclone copy` keeps, but they may be a fork. Only the merged file's content tells which.
+    /// - Parameter isPart: gets a partial copy's last file and the merged file. If it returns false, the partial copy
+    ///   becomes a timeline of its own.
     func timelines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []
         var taken: Set<UInt64> = []
@@ -53,7 +56,8 @@ struct LinkedFiles {
         return lines
     }
 
-    /// - Returns: the timeline that ends with this file, and the chain checksum after each of its files.
+    /// Follows the chain checksums back from `end`. Returns the timeline that ends with that file, and the chain
+    /// checksum after each of its files.
     private func timeline(ending end: BackupName) -> (Parts, Set<UInt64>) {
         var parts = Parts()
         var passed: Set<UInt64> = []
@@ -80,7 +84,8 @@ struct LinkedFiles {
         return (parts, passed)
     }
 
-    /// The change files up to `end` that are in no timeline, if a merged file spans their revisions and times.
+    /// Finds the change files up to `end` that are in no timeline, provided that a merged file spans their revisions
+    /// and times. Returns the index of the merged file's timeline, the merged file, and those change files.
     private func partialCopy(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
         Int, BackupName, [BackupName]
     )? {
@@ -98,7 +103,7 @@ struct LinkedFiles {
                 files.append(before)
                 first = before
             }
-            // The offshoot must begin where the merged file begins, unless its first parts are missing.
+            // The partial copy must begin where the merged file begins, unless its first parts are missing.
             let fits: Bool =
                 first.firstRevision == whole.firstRevision
                 ? first.link?.before == whole.link?.before : first.link.map { leading[$0.before] == nil } == true
@@ -108,9 +113,9 @@ struct LinkedFiles {
     }
 }
 
-// Binary search in a timeline's `chain`, whose revisions ascend.
+// These methods do a binary search in a timeline's `chain`, whose revisions ascend.
 extension [BackupName] {
-    /// The index of the first file, other than a snapshot, that ends at the revision or later. O(log n).
+    /// Returns the index of the first file, other than a snapshot, that ends at `revision` or later. O(log n).
     package func index(reaching revision: Int64) -> Int? {
         var low = 0
         var high = count
@@ -126,7 +131,7 @@ extension [BackupName] {
         return low < count ? low : nil
     }
 
-    /// The change file that contains the revision. O(log n).
+    /// Returns the change file that contains `revision`. O(log n).
     package func file(holding revision: Int64) -> BackupName? {
         index(reaching: revision).flatMap { self[$0].holds(revision) ? self[$0] : nil }
     }

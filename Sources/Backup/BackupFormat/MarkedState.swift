@@ -15,7 +15,7 @@ package struct MarkedState: Equatable, Sendable {
         }
     }
 
-    /// The revision, time and clock steps are those in the snapshot's file name.
+    /// The snapshot's revision. This property, `time` and `steps` equal the fields in the snapshot's file name.
     package let revision: Int64
     package let time: Int64
     package let steps: Int
@@ -28,7 +28,7 @@ package struct MarkedState: Equatable, Sendable {
         self.rows = rows
     }
 
-    /// Nil for an empty mark file, which records only an auth revision.
+    /// Reads a mark file. Returns nil if the file has no content, because such a file records only an auth revision.
     package init?(reading file: BackupFile) throws {
         var bytes: [UInt8] = []
         try file.read { bytes += $0 }
@@ -53,7 +53,7 @@ package struct MarkedState: Equatable, Sendable {
         self.init(revision: numbers[0], time: numbers[1], steps: Int(numbers[2]), rows: rows)
     }
 
-    /// The file name of the snapshot that this state was taken from, given the link of its mark file.
+    /// Returns the file name of the snapshot that this state was taken from, given the link of its mark file.
     package func snapshot(_ link: ChainLink?) -> BackupName {
         BackupName(.snapshot, revision...revision, time: time, steps: steps, link: link)
     }

@@ -2,7 +2,8 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// Decoded revisions of a change file, the counterpart of a WAL segment. Format: docs/formats/backup.md.
+/// A decoded section of a change file, which is the backup's counterpart of a WAL segment. Use `read` to go through a
+/// file section by section. Format: docs/formats/backup.md.
 package struct StoredChanges {
     package struct Change {
         package let revision: Revision
@@ -11,7 +12,7 @@ package struct StoredChanges {
         package let lease: Int64
         /// The lease's granted TTL; 0 if unknown.
         package let leaseSeconds: Int64
-        /// Where the encoded row and its key lie in `bytes`.
+        /// The range of the encoded row in `bytes`. `key` is the range of the row's key in `bytes`.
         package let row: Range<Int>
         package let key: Range<Int>
     }
@@ -33,7 +34,7 @@ package struct StoredChanges {
     /// The granted TTL in seconds, by lease ID.
     package private(set) var timesToLive: [Int64: Int64] = [:]
 
-    /// Passes a change file to `take` in sections. Its checksum is verified only after the last section.
+    /// Passes a change file to `take` in sections. The file's checksum is verified only after the last section.
     package static func read(_ file: BackupFile, take: (StoredChanges) throws -> Void) throws {
         var held: [UInt8] = []
         var next = file.header.firstRevision
@@ -65,6 +66,7 @@ package struct StoredChanges {
         }
     }
 
+    /// Decodes one section of a change file.
     /// - Parameters:
     ///   - next: the first revision to expect; on return, the one after the last.
     ///   - known: the TTLs of the leases in earlier sections.
@@ -110,7 +112,7 @@ package struct StoredChanges {
             case Field.put, Field.delete:
                 let row: Range<Int> = try value.bytes(field)
                 let stored: StoredKeyValue = try StoredKeyValue(decoding: bytes.extracting(row))
-                // A server refuses to start on a row that breaks these conditions.
+                // A server would refuse to start on a row that breaks these conditions.
                 let isPut: Bool =
                     stored.modRevision == revision && (1...revision).contains(stored.createRevision)
                     && (1..<RowKey.mainLimit).contains(stored.version)

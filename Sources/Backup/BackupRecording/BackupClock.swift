@@ -14,7 +14,8 @@ package struct BackupClock: Sendable {
         }
     }
 
-    /// If reading both clocks takes longer than this, it is repeated: the delay would look like a clock step.
+    /// If reading both clocks takes longer than this, they are read again, because the delay would look like a jump of
+    /// the wall clock.
     private static let precision: Duration = .milliseconds(100)
 
     private let start: ContinuousClock.Instant = .now
@@ -22,7 +23,7 @@ package struct BackupClock: Sendable {
 
     init(after earlierRuns: Int64) { self.earlierRuns = earlierRuns }
 
-    /// The run time is at least 1, because 0 stands for files of format 1.
+    /// Returns the run time at `instant`. It is at least 1, because 0 stands for files of format 1.
     func runTime(at instant: ContinuousClock.Instant = .now) -> Int64 {
         earlierRuns + 1 + Int64((instant - start) / .milliseconds(1))
     }
@@ -36,19 +37,22 @@ package struct BackupClock: Sendable {
     }
 }
 
-/// Detects steps of the wall clock, and keeps the recorded times ascending between two steps.
+/// Detects steps (jumps) of the wall clock, and keeps the recorded times from decreasing between two steps. Pass every
+/// clock reading to `observe`.
 struct StepDetector: Sendable {
-    /// A jump above this many milliseconds is a step. Smaller jumps add up; slewing moves both clocks alike.
+    /// A jump of more than this many milliseconds counts as a step. Smaller jumps add up until they do. Slewing by NTP
+    /// moves both clocks alike, and so never counts.
     private static let leastStep: Int64 = 500
 
     private var last: Int64
     /// The wall clock minus the run time; nil before the first reading.
     private var offset: Int64?
 
-    /// - Parameter last: the history's last time.
+    /// Creates a detector for a history whose last recorded time is `last`.
     init(after last: Int64) { self.last = last }
 
-    /// - Returns: the time to record; and after a step, what the clock would have shown without it.
+    /// Returns the time to record for a reading, and after a step also what the clock would have shown without the
+    /// step.
     mutating func observe(_ reading: BackupClock.Reading) -> (time: Int64, steppedFrom: Int64?) {
         // The backup cannot know how long it was stopped, so at its start it detects only a step back.
         let expected: Int64 = offset.map { max(last, $0 + reading.runTime) } ?? max(last, reading.time)

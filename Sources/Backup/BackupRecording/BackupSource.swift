@@ -8,9 +8,9 @@ internal import SwiftProtobuf
 package struct ClusterHead: Sendable {
     let clusterID: UInt64
     package let revision: Int64
-    /// At least the highest index that was committed before the request.
+    /// A raft index that is at least the highest one that was committed before the request.
     let raftIndex: UInt64
-    /// Nil if the cluster was not asked, or did not answer.
+    /// The cluster's auth revision, or nil if the cluster was not asked for it or did not answer.
     package var users: UsersVersion?
 
     package init(clusterID: UInt64, revision: Int64, raftIndex: UInt64) {
@@ -20,7 +20,7 @@ package struct ClusterHead: Sendable {
     }
 }
 
-/// The one member that a backup reads from until something fails. All calls are those of etcd's public API.
+/// A client for the one member that a backup reads from until something fails. It uses only etcd's public API.
 struct BackupSource: Sendable {
     private static let concurrentLookups: Int = 64
     /// The timeout for counting keys, which is slow at a member that has just deleted many.
@@ -30,7 +30,7 @@ struct BackupSource: Sendable {
     private let client: EtcdClient
     private let unlimitedClient: EtcdClient
 
-    /// The same member, with no limit on the size of its responses.
+    /// A source for the same member that has no limit on the size of responses.
     var unlimited: BackupSource {
         BackupSource(endpoint: endpoint, client: unlimitedClient, unlimitedClient: unlimitedClient)
     }
@@ -61,7 +61,7 @@ struct BackupSource: Sendable {
     }
 
     func head() async throws -> ClusterHead {
-        // After a linearizable read the member's own state is as new as the cluster's was.
+        // After a linearizable read the member has caught up with the cluster, so its local status is recent enough.
         let read: Etcdserverpb_RangeResponse = try await client.call(
             "KV/Range",
             Etcdserverpb_RangeRequest.with {
@@ -78,7 +78,8 @@ struct BackupSource: Sendable {
         try await client.withTimeout(Self.countTimeout).page(.all, limit: 0, at: revision).count
     }
 
-    /// The auth revision. etcd 3.4 lacks `AuthStatus`: the result is 0 without users and roles, and nil with them.
+    /// Returns the cluster's auth revision. etcd 3.4 lacks `AuthStatus`, so for it the result is revision 0 if there
+    /// are no users or roles, and nil if there are.
     func users(within limit: Duration? = nil) async throws -> UsersVersion? {
         let client = limit.map(client.withTimeout) ?? client
         do {
@@ -111,7 +112,8 @@ struct BackupSource: Sendable {
         }
     }
 
-    /// The granted TTL in seconds by lease ID, 0 for an expired lease. It stops at the first failed request.
+    /// Looks up the granted TTL in seconds of each lease, which is 0 for an expired lease. The lookup stops at the
+    /// first failed request, and returns that error with the TTLs found so far.
     func timesToLive(of leases: [Int64], until deadline: ContinuousClock.Instant? = nil) async -> (
         found: [Int64: Int64], failure: (any Error)?
     ) {

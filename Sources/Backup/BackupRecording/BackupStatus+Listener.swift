@@ -5,8 +5,8 @@ internal import NIOPosix
 extension BackupStatus {
     private static let connectionLifetime: TimeAmount = .seconds(10)
 
-    /// Serves `/metrics` until the process ends, one request on each connection. `/metrics?ready` is a readiness probe:
-    /// it fails until the remote store has taken a snapshot.
+    /// Serves `/metrics` until the process ends, with one request per connection. `/metrics?ready` is a readiness
+    /// probe, which fails until the remote store has accepted a snapshot.
     package func listen(host: String, port: Int) async throws {
         let bootstrap: ServerBootstrap = ServerBootstrap(group: .singletonMultiThreadedEventLoopGroup)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)

@@ -1,34 +1,38 @@
 internal import Synchronization
 
-/// The log and the metrics of a running backup. Ages are measured by a monotonic clock.
+/// Collects the log messages and the metrics of a running backup, from any thread. Ages are measured by a monotonic
+/// clock.
 package final class BackupStatus: Sendable {
     /// The values behind the metrics. An instant is nil if the event has not happened.
     struct Figures {
-        /// All that the cluster had committed at this instant can be restored.
+        /// The last instant up to which all of the cluster's committed writes can be restored.
         var completeAt: ContinuousClock.Instant?
         var snapshotAt: ContinuousClock.Instant?
         var verifiedAt: ContinuousClock.Instant?
-        /// The intervals in effect, see ``Pace``.
+        /// The interval between snapshots that is in effect. `verifyInterval` is the one between trial restores. See
+        /// ``Pace``.
         var snapshotInterval: Duration = .zero
         var verifyInterval: Duration = .zero
-        /// Before these, no snapshot is taken because of its interval, or because the users have changed.
+        /// The earliest instants for the next regular snapshot, and for the next snapshot that a change of users
+        /// causes.
         var snapshotRest: (regular: ContinuousClock.Instant, users: ContinuousClock.Instant) = (.now, .now)
         /// Whether the last attempt at a snapshot has failed.
         var hasSnapshotFailed: Bool = false
-        /// When a snapshot was last stored only because the users had changed.
+        /// The last time at which a snapshot was stored only because the users had changed.
         var usersSnapshotAt: ContinuousClock.Instant?
-        /// Whether the last scrub found no damaged or missing file. False before the first scrub.
+        /// Whether the last scrub (the periodic check of the local files) found no damaged or missing file. It is false
+        /// before the first scrub.
         var isIntact: Bool = false
         var revision: Int64 = 0
         var failures: Int = 0
-        /// Whether the remote store has ever taken a snapshot, or there is none.
+        /// Whether the remote store has ever accepted a snapshot, or the backup has no remote store.
         var isReady: Bool = false
         var isTakingSnapshot: Bool = false
-        /// Nil if the backup has no remote store.
+        /// The replication lag of the remote store, or nil if the backup has no remote store.
         var remote: RemoteAge?
     }
 
-    /// A failure that repeats itself is logged once in this time.
+    /// The same failure message is logged at most once in this time.
     private static let duplicateLogInterval: Duration = .seconds(60)
 
     package let log: @Sendable (String) -> Void
@@ -52,7 +56,7 @@ package final class BackupStatus: Sendable {
         if isNews { log("warning: \(text)") }
     }
 
-    /// In the text format of Prometheus.
+    /// The metrics in the text format of Prometheus.
     var metrics: String {
         let figures: Figures = figures
         func seconds(_ time: Duration) -> String { "\((time / .milliseconds(1)).rounded() / 1000)" }

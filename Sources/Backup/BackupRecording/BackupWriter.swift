@@ -14,7 +14,8 @@ package final class BackupWriter: Sendable {
     package struct End: Sendable {
         package let history: Int64
         package let position: BackupPosition
-        /// The newest snapshot; nil if a later change file is missing, or a later mark file has no snapshot.
+        /// The header of the newest snapshot. It is nil if a later change file is missing, or a later mark file has no
+        /// snapshot.
         package let snapshot: BackupHeader?
     }
 
@@ -29,7 +30,7 @@ package final class BackupWriter: Sendable {
 
     package let directory: String
     private let lock: Mutex<any DiskFile>
-    /// Nil until it is first needed.
+    /// The cached names of the newest files, or nil until they are first needed.
     private let recent: Mutex<RecentFiles?> = Mutex(nil)
     private let disk: LinuxDisk = LinuxDisk()
     private let beats: Mutex<[Heartbeat]>
@@ -65,7 +66,8 @@ package final class BackupWriter: Sendable {
         var next = try before.filter {
             try $0.history != beat.history && disk.exists("\(directory)/\(BackupName.history($0.history))")
         }
-        // The final heartbeat is not dated now: a cloned directory must not hide the original's newer heartbeats.
+        // The final heartbeat keeps its old time instead of the present one, so that a cloned directory cannot hide the
+        // original's newer heartbeats.
         for (index, old) in next.enumerated() where !old.isFinal {
             next[index].isFinal = true
             next[index].time = old.time + 1
@@ -81,7 +83,7 @@ package final class BackupWriter: Sendable {
         }
     }
 
-    /// The end of the newest timeline, without listing the directory; see `RecentFiles`.
+    /// Returns the newest timeline's recent files from a cache, without listing the directory. See `RecentFiles`.
     package func recentLines() throws -> [BackupLine] {
         try recent.withLock { recent in
             if recent == nil { recent = RecentFiles(try location.store.list()) }
@@ -94,10 +96,11 @@ package final class BackupWriter: Sendable {
         try location.store.remove(path)
     }
 
-    /// Drops a file that was removed from outside from the list of recent files.
+    /// Drops a file from the cache of recent files, for use when something else has removed that file.
     package func forget(_ path: String) { recent.withLock { $0?.remove(path) } }
 
-    /// Nil if the directory has no history, or the newest one is of an older format.
+    /// Returns the end of the newest history, or nil if the directory has no history or the newest one is of an older
+    /// format.
     /// - Throws: `BackupDamage` if that history's last file is damaged or lost.
     package func end() throws -> End? {
         guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
@@ -110,7 +113,8 @@ package final class BackupWriter: Sendable {
         let file: BackupFile = try line.open(last)
         try file.read { _ in }
         let end = file.header.position
-        // Continuing would replace the heartbeat, which alone shows a restore that later files are lost.
+        // If the heartbeat is ahead of the files, the history must not continue. That would replace the heartbeat,
+        // which is the only evidence for a restore that later files are lost.
         if let beat = heartbeats.last(where: { $0.history == line.start })?.position,
             end.revision < beat.revision || (end.users.isKnown && end.users < beat.users)
         {
@@ -119,7 +123,7 @@ package final class BackupWriter: Sendable {
         return End(history: line.start, position: end, snapshot: snapshot)
     }
 
-    /// The highest run time in the newest files; see `BackupPosition.runTime`.
+    /// Returns the highest run time in the newest files. See `BackupPosition.runTime`.
     package func runTime() throws -> Int64 {
         try location.lines().flatMap { line in
             [line.snapshots.last, line.chain.last].compactMap { name in
@@ -139,7 +143,7 @@ package final class BackupWriter: Sendable {
         else { throw line.gap(after: reach) }
     }
 
-    /// A trial restore: replays all changes onto a snapshot in a temporary file, and checks the result.
+    /// Runs a trial restore: replays all changes onto a snapshot in a temporary file, and checks the result.
     /// - Parameter interrupt: called often; it throws to stop the work.
     /// - Returns: the restored revision.
     /// - Throws: `BackupDamage` if a file is missing or damaged; `RestoreRefusal` if a restore needs `--history`.
@@ -163,7 +167,8 @@ package final class BackupWriter: Sendable {
         return (line, name)
     }
 
-    /// The start time for a new history. It sorts after all other histories, even if the clock has been set back.
+    /// Returns the start time for a new history. It sorts after all other histories, even if the clock has been set
+    /// back.
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
         let taken: [Int64] =
@@ -171,6 +176,7 @@ package final class BackupWriter: Sendable {
         return taken.reduce(time) { max($0, $1 + 1) }
     }
 
+    /// Writes a batch as a file of `history`.
     /// - Returns: the new file's path, relative to the directory.
     @discardableResult package func write(_ batch: ChangeBatch, timesToLive: [Int64: Int64], history: Int64) throws
         -> String
@@ -192,7 +198,8 @@ package final class BackupWriter: Sendable {
         }
     }
 
-    /// - Returns: the temporary file's path. If the directory was removed, it is created and locked again.
+    /// Returns the path of a temporary file. If the backup's directory was removed, it is first created and locked
+    /// again.
     func prepare(_ part: Part) throws -> String {
         try lock.withLock { if try !disk.exists($0.path) { $0 = try Self.lock(directory) } }
         return path(of: part)

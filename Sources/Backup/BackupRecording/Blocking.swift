@@ -1,7 +1,8 @@
 internal import Dispatch
 internal import Synchronization
 
-/// Runs blocking work outside the tasks' thread pool. `interrupt` throws once the task is cancelled.
+/// Runs blocking work on a dispatch queue, outside the thread pool of Swift's tasks. The closure `interrupt` that
+/// `work` gets throws once the calling task is cancelled.
 func blocking<Value: Sendable>(
     _ work: @escaping @Sendable (_ interrupt: @escaping () throws -> Void) throws -> Value
 ) async throws -> Value {

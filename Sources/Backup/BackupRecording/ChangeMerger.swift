@@ -7,13 +7,13 @@ package struct ChangeMerger: Sendable {
 
     /// A checksum of the present `--encrypt-to` keys. Merging an older history would upload it under these keys.
     private let recipients: UInt32
-    /// By history, the revision up to which the change files have been merged.
+    /// The revision up to which each history's change files have been merged.
     private var done: [Int64: Int64] = [:]
 
     package init(recipients: UInt32 = 0) { self.recipients = recipients }
 
-    /// Merges the minutes that are over. The parts are removed only by the next call, so that a restore that has listed
-    /// them can still read them.
+    /// Merges the change files of each minute that is over. The merged parts are removed only by the next call, so that
+    /// a restore that has listed them can still read them.
     /// - Parameters:
     ///   - known: the directory's timelines, or their recent files; nil to list the directory.
     ///   - interrupt: called often; it throws to stop the work.
@@ -34,7 +34,8 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// Removes the parts of merged files. If a merged file is damaged and its parts are complete, removes it instead.
+    /// Removes the small change files that have been merged. If a merged file is damaged and all its parts still exist,
+    /// the merged file is removed instead.
     private func removeParts(in line: BackupLine, _ writer: BackupWriter, _ interrupt: () throws -> Void) throws
         -> [BackupDamage]
     {
@@ -54,7 +55,7 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// The headers of consecutive change files, grouped by the minute of run time.
+    /// Returns the headers of consecutive change files, grouped by their minute of run time.
     private func minutes(of line: BackupLine, before end: Int64, _ interrupt: () throws -> Void) throws
         -> [[BackupHeader]]
     {

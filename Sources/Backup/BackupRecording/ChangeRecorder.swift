@@ -10,13 +10,15 @@ struct UnusableDirectory: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Turns a watch's responses into change files at the end of the current history.
+/// Turns a watch's responses into change files at the end of the current history. Revisions are collected in an open
+/// batch, which is then sealed (queued for writing) and written once the TTLs of its leases are known.
 ///
-/// Invariants: `durable`, the sealed batches and the open one follow each other without a gap; a revision is in a batch
-/// only if the stream has proven that it continues the history; a clock-step file is written before the changes that
-/// arrive after the step.
+/// Invariants:
+/// 1. `durable`, the sealed batches and the open batch follow each other without a gap.
+/// 2. A revision is in a batch only if the stream has proven that it continues the history.
+/// 3. A clock-step file is written before the changes that arrive after the step.
 actor ChangeRecorder {
-    /// A batch of this size is written at once, and the watch waits for that.
+    /// A batch that reaches this size is written at once, and the watch waits for the write.
     private static let batchBytes: Int = 4 << 20
     private static let sealedLimit: Int = 2
     /// How long the last changes wait for the TTLs of their leases after the watch has ended.
@@ -24,29 +26,33 @@ actor ChangeRecorder {
     /// How long a flush waits for the auth revision. After that, the change file records that there was no answer.
     static let usersTimeout: Duration = .seconds(1)
 
-    /// Nil if the next connection begins a new history.
+    /// The state of the current history, or nil if the next connection begins a new history.
     private var recording: Recording?
-    /// The newest snapshot of the current history; nil if the newest state does not restore from it.
+    /// The newest snapshot of the current history, or nil if the newest state does not restore from that snapshot.
     private var newest: BackupHeader?
     /// The oldest snapshot with the same users and leases as `newest`. The remote store needs at least this one.
     private var sufficient: BackupName?
-    /// The link of the last mark file after `sufficient`, if that has newer users and no snapshot.
+    /// The chain link of the last mark file after the snapshot `sufficient`, if that mark file has newer users and no
+    /// snapshot of its own. Otherwise the set is empty.
     private var usersMark: Set<ChainLink> = []
-    /// The cluster's auth revision at the last request.
+    /// The cluster's auth revision when the backup last asked for it.
     private var users: UsersVersion?
-    /// The last history got no file, so the next replays no earlier revisions: old etcd omits compacted deletions.
+    /// Whether the last history ended before it got a file. The next history then does not start a few revisions back,
+    /// because old releases of etcd omit compacted deletions from a watch.
     private var hasBrokenAtOnce: Bool = false
     /// Whether this process has stored a snapshot, or a change file after one.
     private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseCache = LeaseCache()
-    /// For the age metric: the cluster's revision at a probe, and the probe's time, until that revision is durable.
+    /// The cluster's revision at a probe (a periodic poll of the member), and the probe's time. The age metric takes
+    /// that time once the revision is durable.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
-    /// For the heartbeat: the oldest probe whose revision is not durable yet, and the last one whose revision is.
+    /// The oldest probe (a periodic poll of the member) whose revision is not durable yet. Once it is, the probe moves
+    /// to `confirmed`, which the heartbeat reports.
     private var probed: (revision: Int64, time: Int64, witnessed: Int64)?
     private var confirmed: (time: Int64, witnessed: Int64) = (0, 0)
     private var usersAskedAt: ContinuousClock.Instant = .now
-    /// Since when requests for the auth revision have failed.
+    /// The instant since which requests for the auth revision have failed, or nil if the last one succeeded.
     private var usersMissedAt: ContinuousClock.Instant?
     private let writer: BackupWriter
     private let clock: BackupClock
@@ -91,7 +97,7 @@ actor ChangeRecorder {
     var history: Int64? { recording?.history }
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
-    /// What the remote store must have to restore the same newest state as the local directory.
+    /// The files that the remote store must have to restore the same newest state as the local directory.
     var reach: CopyState.Reach? {
         guard let history, let snapshot = newest?.name ?? sufficient else { return nil }
         return CopyState.Reach(
@@ -99,7 +105,7 @@ actor ChangeRecorder {
             marks: snapshot == sufficient ? usersMark : [])
     }
 
-    /// The newest snapshot, unless later changes lack the TTL of a lease and so need another one.
+    /// The newest snapshot, or nil if later changes lack the TTL of a lease and so need another snapshot.
     var snapshot: BackupHeader? { newest.flatMap { $0.position.revision >= durable.lacksLeasesAt ? $0 : nil } }
 
     /// Continues the history, or begins a new one if the cluster does not match it.
@@ -156,13 +162,15 @@ actor ChangeRecorder {
     /// Whether the member is proven to continue the history, and all revisions up to `revision` are on disk.
     func isDurable(_ revision: Int64) -> Bool { stream.isProven && durable.revision >= revision }
 
-    /// The time to record for what arrives now, the run time, and the number of clock steps so far.
+    /// Reads the clock, and returns the time to record for what arrives now, the run time, and the number of clock
+    /// steps so far.
     @discardableResult func stamp() -> (time: Int64, runTime: Int64, steps: Int) {
         let reading: BackupClock.Reading = clock.read()
         let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
         if let step = stamped?.step { status.log("warning: \(step)") }
         let now = stamped?.time ?? reading.time
-        // After the clock is set back, an old probe would seem later than new writes, which looks like a revert.
+        // After the clock is set back, an old probe would seem later than new writes, and a restore would conclude that
+        // the cluster was reverted. So probes with a time in the future are dropped.
         if confirmed.time > now { confirmed.time = 0 }
         if probed?.time ?? 0 > now { probed = nil }
         return (now, reading.runTime, recording?.steps ?? 0)
@@ -193,7 +201,7 @@ actor ChangeRecorder {
         }
     }
 
-    /// Takes the result of a probe that was sent at `instant`.
+    /// Records the result of a probe, a poll of the member's revision that was sent at `instant`.
     func observe(_ head: ClusterHead, at instant: ContinuousClock.Instant) {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
@@ -243,7 +251,7 @@ actor ChangeRecorder {
         report()
     }
 
-    /// Notes a mark file with new users, whose snapshot was not kept.
+    /// Records that a mark file with new users was written, and that its snapshot was not kept.
     func marked(_ users: UsersVersion, at link: ChainLink) {
         newest?.position.users = users
         sufficient = newest?.name
@@ -265,7 +273,7 @@ actor ChangeRecorder {
             description: "cannot store the first files of the backup in \(writer.directory): \(cause)")
     }
 
-    /// Reports that the newest state cannot be restored, until the next snapshot is stored.
+    /// Makes the metrics show that the newest state cannot be restored, until the next snapshot is stored.
     func distrust() {
         newest = nil
         status.update {
@@ -339,7 +347,8 @@ actor ChangeRecorder {
     private func write() throws {
         while try recording?.writeNext(with: writer) != nil {
             if newest != nil { hasBegun = true }
-            // The loss of the last files must hide neither a new auth revision nor the verdict.
+            // A new auth revision or origin goes into the heartbeat at once, so that losing the last files cannot hide
+            // it.
             let last = writer.heartbeats.last { $0.history == history }?.position
             if last?.origin != durable.origin || last?.users ?? durable.users < durable.users { beat() }
             copy?.wake()

@@ -8,19 +8,20 @@ package struct HistoryBreak: Error {
     let reason: String
 }
 
-/// Groups a watch's events into whole revisions, and proves that they continue a history: the watch starts before the
-/// history's end, and must repeat its last revisions with the same checksums.
+/// Groups a watch's events into whole revisions, and proves that they continue a history. For the proof, the watch
+/// starts before the history's end, and must deliver the history's last revisions again with the same checksums.
 package struct ChangeStream: Sendable {
     /// The revision that the watch has to deliver next.
     package private(set) var next: Int64
-    /// The checksums of the revisions that are still to be repeated.
+    /// The checksums of the recorded revisions that the watch has yet to deliver again.
     private var expected: ArraySlice<UInt32> = []
-    /// A revision whose events may go on in the next fragment.
+    /// The revision whose events may continue in the next fragment of a watch response.
     private var open: RevisionChanges?
 
-    /// For a new history, which has no revisions to compare.
+    /// Creates the stream for a new history, which has no revisions to compare.
     package init(after revision: Int64) { next = revision + 1 }
 
+    /// Creates the stream that continues a history from `end`, or throws if the cluster cannot be its continuation.
     /// - Parameter compacted: the cluster's compaction revision, as far as it is known.
     package init(continuing end: BackupPosition, in head: ClusterHead, compacted: Int64) throws(HistoryBreak) {
         guard head.clusterID == end.clusterID else {
@@ -42,6 +43,7 @@ package struct ChangeStream: Sendable {
 
     var isProven: Bool { expected.isEmpty }
 
+    /// Processes the encoded events of one watch response.
     /// - Parameter emit: gets each new revision.
     mutating func take(_ events: [Data], isFragment: Bool, emit: (RevisionChanges) -> Void) throws {
         for bytes in events {
@@ -70,6 +72,7 @@ package struct ChangeStream: Sendable {
         if let changes = open.take() { try take(changes, emit: emit) }
     }
 
+    /// Compares a revision with its recorded checksum if the history has it already, and otherwise passes it to `emit`.
     /// - Parameter changes: all puts and deletions of revision `next`.
     package mutating func take(_ changes: RevisionChanges, emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
         if let checksum = expected.popFirst() {

@@ -8,14 +8,14 @@ internal import MartletOperations
 package struct ContinuousBackup: Sendable {
     package struct Settings: Sendable {
         package var snapshots: Pace
-        /// How far back every state can be restored; nil for as far as at the last start.
+        /// How far back every state can be restored (`--keep`), or nil to use the value from the last start.
         package var retention: Duration?
         /// How long writes are collected for one change file.
         package var flushInterval: Duration
-        /// Of the trial restores.
+        /// How often trial restores run.
         package var trials: Pace
 
-        /// An interval that is nil follows the size of the store.
+        /// Creates the settings. An interval that is nil adapts to the size of the database; see `Pace`.
         package init(
             snapshotInterval: Duration?, retention: Duration?, flushInterval: Duration, verifyInterval: Duration?
         ) {
@@ -30,7 +30,7 @@ package struct ContinuousBackup: Sendable {
     private struct Compacted: Error { let revision: Int64 }
     /// The watch failed, probably because a response exceeded `responseBytes`.
     private struct Oversized: Error {}
-    /// The watch is past its large responses, and can return to the limited mode.
+    /// The watch has got past its large responses, and can return to the mode with a size limit.
     private struct CaughtUp: Error {}
 
     /// The largest watch response that the client accepts, which bounds the memory; see `WatchMode`.
@@ -76,9 +76,10 @@ package struct ContinuousBackup: Sendable {
 
     /// Runs until its task is cancelled, and then flushes all that it has received.
     /// - Parameter unlimited: a client like `client`, without the limit of `responseBytes`.
-    /// - Parameter onReady: called when the remote store is known to take uploads, or at once without one.
-    /// - Throws: if the user lacks permissions, the first files cannot be stored, or the remote store has never taken
-    ///   an upload. Any other failure is retried.
+    /// - Parameter onReady: called when the remote store is known to accept uploads, or at once if there is no remote
+    ///   store.
+    /// - Throws: if the user lacks permissions, the first files cannot be stored, or the remote store has never
+    ///   accepted an upload. Any other failure is retried.
     package func run(_ client: EtcdClient, unlimited: EtcdClient, onReady: @escaping @Sendable () -> Void = {})
         async throws
     {
@@ -109,7 +110,8 @@ package struct ContinuousBackup: Sendable {
         if copy?.firstUpload.hasSucceeded == false { throw OperationError("the store has not taken a snapshot yet") }
     }
 
-    /// Returns when the task is cancelled, too.
+    /// Waits until the remote store has accepted a snapshot, and then calls `onReady`. It also returns if the task is
+    /// cancelled.
     private func awaitFirstUpload(_ onReady: () -> Void) async throws {
         while let upload = copy?.firstUpload, !upload.hasSucceeded {
             if let refusal = upload.refusal {
@@ -131,13 +133,13 @@ package struct ContinuousBackup: Sendable {
 
     private func followMembers(_ client: EtcdClient, unlimited: EtcdClient) async throws {
         var pause: Duration = Self.retryPauses.lowerBound
-        // The members whose snapshots have failed. The set is cleared once it has all of them.
+        // The endpoints whose snapshots have failed, which are skipped. The set is cleared once it has all endpoints.
         var avoided: Set<String> = []
         while !Task.isCancelled {
             let start: ContinuousClock.Instant = .now
             let endpoints: Set<String> = Set(client.eachEndpoint.map(\.endpoint))
             let skipped: Set<String> = avoided.isSuperset(of: endpoints) ? [] : avoided
-            // If no other member answers, the next attempt includes them again.
+            // If no other member answers, the next attempt includes the skipped members again.
             avoided = []
             do {
                 let source: BackupSource = try await .first(of: client, unlimited: unlimited, avoiding: skipped)
@@ -160,7 +162,8 @@ package struct ContinuousBackup: Sendable {
 
     static func isFatal(_ error: any Error) -> Bool { error is UnusableDirectory || isRejection(error) }
 
-    /// A cluster that rejects the backup's user is not lost, and its users have changed.
+    /// Whether the cluster has rejected the backup's user. That shows that the cluster is up, and that its users have
+    /// changed.
     static func isRejection(_ error: any Error) -> Bool {
         [.unauthenticated, .permissionDenied].contains((error as? ClientError)?.code)
     }
@@ -190,7 +193,8 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    /// Snapshots are stored only while the watch runs, so that both come from the same member and history.
+    /// Records from one member until something fails. Snapshots are stored only while the watch runs, so that both come
+    /// from the same member and history.
     private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
         var start: ClusterHead = try await source.head()
         if let users = try? await source.users(within: ChangeRecorder.usersTimeout), users.isKnown {
@@ -207,7 +211,8 @@ package struct ContinuousBackup: Sendable {
                     let next: ContinuousClock.Instant = .now + settings.flushInterval
                     try await recorder.flush(asking: source)
                     try await Task.sleep(until: next)
-                    // A slow store gets fewer, larger files.
+                    // While an upload is slow, the next flush is delayed, so that the remote store gets fewer, larger
+                    // files.
                     while copy?.isBusy == true, .now < next + RemoteCopy.longestDelay {
                         try await Task.sleep(for: min(settings.flushInterval, .milliseconds(50)))
                     }
@@ -255,7 +260,8 @@ package struct ContinuousBackup: Sendable {
             }
             try await Task.sleep(for: Self.probeInterval)
             guard mode != .limited, .now - start > Self.wideModeTime, !status.figures.isTakingSnapshot else { continue }
-            // The next watch repeats the last revisions, which must no longer include the large ones.
+            // The next watch delivers the last recorded revisions again, so the switch waits until those no longer
+            // include the large ones.
             if await recorder.isDurable(max(head.revision, first.revision + Int64(ChangeBatch.overlap))) {
                 throw CaughtUp()
             }

@@ -18,19 +18,21 @@ package struct BackupDestination: Sendable {
         self.recipients = recipients
     }
 
-    /// See `BackupPosition.recipients`.
+    /// A checksum of the `--encrypt-to` keys, or 0 without encryption. See `BackupPosition.recipients`.
     var recipientsChecksum: UInt32 {
         let text: String = Set(recipients.map(\.fingerprint)).sorted().joined()
         return text.isEmpty ? 0 : max(1, CRC32C.checksum(Array(text.utf8)))
     }
 }
 
-/// Performs the uploads, checks and removals that `CopyState` selects. Calls block, and are thread-safe.
+/// Copies a backup's local directory to its remote store: it performs the uploads, checks and removals that `CopyState`
+/// selects. Its methods block, and are thread-safe.
 package final class Copier: Sendable {
     /// After this many failures in a row, a pass skips its other paths: the store is probably down.
     private static let failureLimit: Int = 3
     private static let rememberedFailures: Int = 10_000
-    /// The most files to upload before the directory is read again, where the rest may have been merged.
+    /// The maximum number of files to upload before the directory is read again. The remaining files may have been
+    /// merged by then.
     private static let batchLimit: Int = 8
 
     private let directory: String
@@ -38,7 +40,7 @@ package final class Copier: Sendable {
     private let uploadRecords: ReceiptFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
-    /// When the upload, check or removal of a path last failed.
+    /// The time at which the upload, check or removal of each path last failed.
     private let failures: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
     private let onReach: @Sendable (CopyState.Reach?) -> Void
     private let warn: @Sendable (String) -> Void
@@ -46,8 +48,9 @@ package final class Copier: Sendable {
 
     package var state: CopyState { guarded.withLock { $0 } }
 
+    /// Creates the copier of a local directory. It sends nothing yet.
     /// - Parameters:
-    ///   - state: nil to read it from the directory's receipts.
+    ///   - state: the initial state, or nil to read it from the directory's upload records.
     ///   - onReach: gets what the store can restore, whenever that may have changed.
     ///   - warn: gets the reason why a file is not uploaded.
     package init(
@@ -82,16 +85,17 @@ package final class Copier: Sendable {
         let local: [String: Int64] = try DirectoryStore(directory).sizes()
         return guarded.withLock { state in
             let faulty: [String] = state.listed(sizes, local: local)
-            // A full disk must not stop the copy.
+            // The error is ignored, because a full local disk must not stop the uploads.
             try? uploadRecords.replace(by: state.receipts)
             return faulty
         }
     }
 
+    /// Works out what the remote store can restore of the newest history, and reports that to `onReach`.
     package func survey(_ local: [BackupLine]) {
         guarded.withLock { state in
             state.survey(newest: local.last?.start)
-            // The same store under a new name has its snapshot already.
+            // A store that can restore already has a snapshot, as when the same store is used under a new name.
             if state.reach != nil { firstUpload.succeeded() }
             onReach(state.reach)
         }
@@ -120,7 +124,7 @@ package final class Copier: Sendable {
         return !paths.isEmpty
     }
 
-    /// The heartbeats that the store lacks.
+    /// Returns those of `beats` that the remote store lacks.
     func unsent(_ beats: [Heartbeat]) -> [Heartbeat] {
         let sent = guarded.withLock { $0.heartbeats }.values
         return beats.filter { new in
@@ -129,12 +133,12 @@ package final class Copier: Sendable {
     }
 
     /// Uploads heartbeats, and removes the ones that they replace.
-    /// - Parameter content: see ``RememberedKeep``.
+    /// - Parameter content: the bytes of each heartbeat's object; see ``RememberedKeep``.
     package func sendHeartbeats(_ beats: [Heartbeat], content: [UInt8] = [10]) throws {
         for var beat in unsent(beats) {
             let (reach, sent) = guarded.withLock { ($0.reach, $0.heartbeats) }
             let earlier = sent.filter { $0.value.history == beat.history }
-            // It never falls: after the loss of uploaded files, a restore must still see that they existed.
+            // `stored` never decreases: after the loss of uploaded files, a restore must still see that they existed.
             let stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
             beat.stored = earlier.values.map(\.stored).reduce(stored, max)
             change(beat.path) { $0.willSend(beat.path) }
@@ -161,6 +165,7 @@ package final class Copier: Sendable {
         try each(files.map(\.path)) { try byPath[$0].map(send) }
     }
 
+    /// Removes the expired, thinned and merged objects from the remote store.
     /// - Parameter local: all timelines of the local directory.
     package func removeNeedless(before base: Retention.Base?, _ local: [BackupLine]) throws {
         try remove(state.needless(before: base, local: local))
@@ -170,7 +175,8 @@ package final class Copier: Sendable {
         try remove(guarded.withLock { $0.repeatedParts(local: local) })
     }
 
-    /// Removes whole histories. Their heartbeats go last, since an encrypted history is judged by them.
+    /// Removes whole histories from the remote store. Their heartbeats are removed last, since an encrypted history can
+    /// be compared with others only by its heartbeats.
     package func remove(_ expired: [BackupLine]) throws {
         try remove(expired.flatMap(\.allPaths))
         try remove(expired.flatMap(\.heartbeats).map(\.path))
@@ -179,7 +185,8 @@ package final class Copier: Sendable {
     private func remove(_ objects: [String]) throws {
         let suffix: String = guarded.withLock { $0.suffix }
         try each(objects) { object in
-            // A file may have been written and sent since the directory was listed.
+            // An object whose local file exists is kept: it may have been written and uploaded since the directory was
+            // listed.
             guard try !LinuxDisk().exists("\(directory)/\(object.dropLast(suffix.count))") else { return }
             try destination.store.remove(object)
             guarded.withLock { $0.didRemove(object) }
@@ -201,7 +208,8 @@ package final class Copier: Sendable {
         let ordered = byLastFailure(paths)
         let firstRetry = failures.withLock { failed in ordered.first { failed[$0] != nil } }
         for path in ordered {
-            // New objects that a retention policy still locks must not use up the attempts of the older ones.
+            // The count restarts at the first retried path. Otherwise new objects that a retention policy still locks
+            // would use up the attempts of the older ones.
             if path == firstRetry { inRow = 0 }
             guard inRow < Self.failureLimit else { continue }
             do {
@@ -254,7 +262,8 @@ package final class Copier: Sendable {
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 
-    /// Whether an unencrypted object whose upload has no receipt differs from its local file.
+    /// Whether an unencrypted object differs from its local file. This is checked only if no upload record has the
+    /// object's checksum.
     private func differsFromFile(_ object: String, checksum: UInt32) throws -> Bool {
         guard guarded.withLock({ $0.suffix.isEmpty && $0.receipts[object]?.sent == nil }),
             let file = try? FileSource("\(directory)/\(object)")
@@ -265,7 +274,7 @@ package final class Copier: Sendable {
     }
 
     /// Downloads some objects, and compares them with the checksums from their uploads.
-    /// - Returns: the objects that differ; nil while the store cannot restore the newest history.
+    /// - Returns: the objects that differ, or nil while the store cannot restore the newest history.
     package func readBack(_ local: [BackupLine]) throws -> [String]? {
         let history: Int64? = local.last?.start
         guard let objects = guarded.withLock({ $0.beginRound(newest: history) }) else { return nil }
@@ -294,7 +303,7 @@ package final class Copier: Sendable {
     }
 }
 
-/// Counts and checksums the bytes that pass.
+/// Wraps a source, and counts and checksums the bytes that are read from it.
 private final class SummedSource: ByteSource {
     private(set) var size: Int64 = 0
     private(set) var checksum: CRC32C = CRC32C()

@@ -1,13 +1,16 @@
 package import MartletBackupFormat
 
-// Retention in the remote store. A backup removes an object only if the store has its replacement: a merged file, a
-// later snapshot, or an older snapshot with the change files and the mark file.
+// This extension selects the objects to remove from the remote store. A backup removes an object only if the store has
+// its replacement: a merged file, a later snapshot, or an older snapshot with the change files and the mark file.
 extension CopyState {
-    /// The expired, thinned and merged objects, in the order in which to remove them. Reads local mark files.
+    /// Returns the expired, thinned and merged objects, in the order in which to remove them. It reads local mark
+    /// files.
     /// - Parameter local: all timelines of the local directory.
     package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        // A cloned host that backs up a test restore has production's receipts, but not its later heartbeats.
+        // A clone of the backup host inherits the original's upload records (`receipts`). If the store has a heartbeat
+        // that we did not upload, another backup still uses that history, so none of its objects are removed, unless it
+        // is our current history.
         let beats = (objects ?? [:]).keys.filter { receipts[$0] == nil }.compactMap { Heartbeat(path: $0)?.history }
         let shared = Set(beats).subtracting(local.suffix(1).map(\.start))
         let sent = (objects ?? [:]).keys.filter {
@@ -23,7 +26,7 @@ extension CopyState {
         return paths.filter { kept.insert($0).inserted }
     }
 
-    /// The recent change files in the store whose revisions are also in an uploaded merged file.
+    /// Returns the recent change files in the store whose revisions are also in an uploaded merged file.
     package func repeatedParts(local: [BackupLine]) -> [String] {
         let parts: [String] = recent.filter { $0.value.kind == .changes && isRepeated($0.key, local) }.keys.sorted()
         if parts.isEmpty { return [] }
@@ -31,7 +34,8 @@ extension CopyState {
         return parts.filter { !kept.contains($0) }
     }
 
-    /// The newest intact snapshot in the store that is not newer than `base`, which a full store may never receive.
+    /// Returns the newest intact snapshot in the store that is not newer than `base`. Expiry cannot wait for `base`
+    /// itself, because a full store may never receive it.
     private func stored(upTo base: Retention.Base, among own: [BackupLine]) -> Retention.Base? {
         var found: Retention.Base?
         for line in own where line.start <= base.history {

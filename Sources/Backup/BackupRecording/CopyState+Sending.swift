@@ -1,17 +1,19 @@
 package import MartletBackupFormat
 
-// Selects files to upload. Formats 1 and 2 are never uploaded: without a chain checksum they could mix with a fork.
+// This extension selects the files to upload. Files of formats 1 and 2 are never uploaded, because without a chain
+// checksum they could be mixed up with the files of a fork.
 extension CopyState {
     /// A file that the remote store lacks.
     package struct Unsent {
         package let path: String
-        /// The files that must be uploaded before this snapshot, which would otherwise look like a separate timeline.
+        /// The files that must be uploaded first if this file is a snapshot. Without them, the snapshot would look like
+        /// a separate timeline.
         package let after: [String]
     }
 
-    /// The newest timeline's files after the last uploaded one, in order, so that the store never has a gap. A merged
-    /// file counts as uploaded if its last part is. A store that has no file of the timeline gets those from the newest
-    /// snapshot on.
+    /// Returns the newest timeline's files after the last uploaded one, in order, so that the store never has a gap. A
+    /// merged file counts as uploaded if its last part is. If the store has no file of the timeline, the result starts
+    /// at the newest snapshot.
     package func continuation(of local: [BackupLine]) -> [String] {
         guard let line = local.last, line.isLinked else { return [] }
         func isThere(_ file: BackupName) -> Bool { line.storedPaths(of: file).contains { has($0 + suffix) } }
@@ -35,7 +37,8 @@ extension CopyState {
         return unsent(snapshot, of: line)
     }
 
-    /// All other files that the store lacks, newest first, so that each extends the restorable range backwards.
+    /// Returns the files that the store lacks, apart from those of `continuation` and `unsentSnapshot`. The newest come
+    /// first, so that each upload extends the restorable range backwards.
     package func backlog(of local: [BackupLine]) -> [Unsent] {
         let urgent: Set<String> = Set(continuation(of: local) + [unsentSnapshot(of: local)?.path].compactMap(\.self))
         return local.reversed().filter(\.isLinked).flatMap { line in
@@ -51,7 +54,7 @@ extension CopyState {
             path: path, after: line.files(from: file, toMark: file.link)?.flatMap(line.storedPaths) ?? [])
     }
 
-    /// The local files of formats 1 and 2 that the store lacks, and that are never uploaded.
+    /// Returns the local files of formats 1 and 2 that the store lacks, and that are never uploaded.
     package func leftBehind(of local: [BackupLine]) -> [String] {
         local.filter { !$0.isLinked }.flatMap { line in (line.snapshots + line.chain).flatMap(line.storedPaths) }
             .filter { !has($0 + suffix) }

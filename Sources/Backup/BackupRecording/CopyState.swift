@@ -1,18 +1,19 @@
 package import MartletBackupFormat
 internal import MartletStreams
 
-/// The backup's view of its remote store. It selects the objects to upload, verify and remove.
+/// The backup's view of its remote store, built from listings and upload records. `Copier` asks it which objects to
+/// upload, verify and remove, and reports the results back.
 package struct CopyState: Sendable {
-    /// The record that this backup has uploaded an object, and so may remove it.
+    /// An upload record: it shows that this backup has uploaded an object, and so may remove that object.
     package struct Receipt: Equatable, Sendable {
         /// The size and CRC-32C of the uploaded bytes; nil until the upload has succeeded.
         package var sent: (size: Int64, checksum: UInt32)? {
             get { size > 0 ? (size, checksum) : nil }
             set { (size, checksum) = newValue ?? (0, 0) }
         }
-        /// The stored object differs from what was uploaded.
+        /// Whether the stored object is known to differ from what was uploaded.
         package var isUnsound: Bool = false
-        /// The verification round that last downloaded the object; 0 if this process has not.
+        /// The verification round that last downloaded the object, or 0 if this process has not downloaded it.
         fileprivate var round: Int = 0
         private var size: Int64 = 0
         private var checksum: UInt32 = 0
@@ -20,7 +21,7 @@ package struct CopyState: Sendable {
         package init() {}
     }
 
-    /// The newest state of a history that the store can restore.
+    /// The newest state of a history that the remote store can restore.
     package struct Reach: Equatable, Sendable {
         package let history: Int64
         package let revision: Int64
@@ -43,13 +44,16 @@ package struct CopyState: Sendable {
 
     /// Each verification round downloads this many older objects at most, and this many bytes of them on average.
     private static let olderPerRound: (objects: Int, bytes: Int64) = (64, 8 << 20)
-    /// A snapshot above `turn.bytes` is verified only once in this many rounds, since each download is billed.
+    /// A snapshot larger than `olderPerRound.bytes` is verified only once in this many rounds, since each download is
+    /// billed.
     private static let snapshotRounds: Int = 48
 
+    /// The upload records, by the path of their object.
     package private(set) var receipts: [String: Receipt]
     /// The sizes of the store's objects; nil before its first listing.
     package private(set) var objects: [String: Int64]?
-    /// What the store can restore of the newest history; nil if it can restore nothing of that.
+    /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
+    /// history.
     package private(set) var reach: Reach?
     /// The newest history's intact objects in the store, from the snapshot of `reach` on.
     private(set) var recent: [String: BackupName] = [:]
@@ -57,14 +61,14 @@ package struct CopyState: Sendable {
     private var recentHistory: Int64?
     /// False when `recent` has changed since `reach` was computed from it.
     private var isReachCurrent: Bool = false
-    /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the
+    /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the local
     /// directory no longer has.
     package private(set) var foreign: [BackupLine] = []
-    /// The foreign timelines that share this directory's history, because a clone has forked it.
+    /// The timelines in `foreign` that share a history with this directory, because a clone of the host has forked it.
     private(set) var forks: [BackupLine] = []
     /// The heartbeats in the store that this directory has sent, by path.
     private(set) var heartbeats: [String: Heartbeat] = [:]
-    /// The sizes of the objects uploaded during the current listing, which may not show them.
+    /// The sizes of the objects that were uploaded while a listing was in flight, and that the listing may not show.
     private var fresh: [String: Int64] = [:]
     /// The objects whose local files are damaged. They are not uploaded before the next listing.
     private var withheld: Set<String> = []
@@ -74,7 +78,7 @@ package struct CopyState: Sendable {
     /// The download budget for older objects, in bytes. A large snapshot makes it negative for many rounds.
     private var credit: Int64 = 0
     private(set) var location: BackupLocation
-    /// What an object's path adds to its local file's: `.age` if it is encrypted.
+    /// The suffix that an object's path has in addition to its local file's path: `.age` if uploads are encrypted.
     package let suffix: String
 
     package init(of store: any FileStore, isEncrypted: Bool, receipts: [String: Receipt]) {
@@ -97,7 +101,7 @@ package struct CopyState: Sendable {
         withheld = []
     }
 
-    /// Takes a listing of the store, and the sizes of the local files.
+    /// Updates the state from a listing of the store, and from the sizes of the local files.
     /// - Returns: the uploaded objects that are missing, or have a wrong size.
     package mutating func listed(_ sizes: [String: Int64], local: [String: Int64]) -> [String] {
         let now: [String: Int64] = sizes.merging(fresh) { $1 }
@@ -108,7 +112,8 @@ package struct CopyState: Sendable {
                 if has(object) { faulty.append(object) }
                 continue
             }
-            // An object without a receipt was uploaded before a crash, by an earlier release, or by a clone.
+            // An object without an upload record was uploaded just before a crash, by an earlier release, or by a
+            // clone.
             var receipt: Receipt = receipts[object] ?? Receipt()
             let fits: Bool = suffix.isEmpty ? size == bytes : AgeEncryption.fits(size, plainBytes: bytes)
             if !(receipt.sent.map { $0.size == size } ?? fits), !receipt.isUnsound {
@@ -118,7 +123,7 @@ package struct CopyState: Sendable {
             receipts[object] = receipt
         }
         objects = now
-        // A removed object keeps its receipt while it is listed.
+        // An upload record is kept while the store lists its object or the local file exists, even after a removal.
         receipts = receipts.filter { now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil }
         recentHistory = nil
         heartbeats = receipts.keys.filter(has).reduce(into: [:]) { $0[$1] = Heartbeat(path: $1) }
@@ -141,7 +146,8 @@ package struct CopyState: Sendable {
         forks = lines.filter { isOthers($0) && own.contains($0.start) }
     }
 
-    /// Records the receipt before the upload, since the store may keep the object even if the request fails.
+    /// Creates an object's upload record before the upload, since the store may keep the object even if the request
+    /// fails.
     package mutating func willSend(_ object: String) { receipts[object] = receipts[object] ?? Receipt() }
 
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
@@ -169,6 +175,7 @@ package struct CopyState: Sendable {
         if file == reach?.snapshot { recentHistory = nil }
     }
 
+    /// Records the result of downloading an object for verification.
     /// - Parameter found: the size and checksum of the download; nil if the object is missing or unreadable.
     /// - Returns: false if the object differs from what was uploaded.
     package mutating func didRead(_ object: String, _ found: (size: Int64, checksum: UInt32)?) -> Bool {
@@ -185,7 +192,8 @@ package struct CopyState: Sendable {
         return !receipt.isUnsound
     }
 
-    /// Updates `reach`. It looks only at `recent`, except after a listing or the loss of an object.
+    /// Updates `reach`, the newest state that the store can restore. This scans only `recent`, except after a listing
+    /// or the loss of an object.
     package mutating func survey(newest history: Int64?) {
         if recentHistory != history {
             let own = receipts.keys.filter { has($0) && BackupName.history(of: $0) == history }
@@ -207,7 +215,7 @@ package struct CopyState: Sendable {
     }
 
     /// Selects the objects for a verification round: the unverified ones that the newest state needs, and some of those
-    /// that were verified longest ago. Nil while the store cannot restore the history.
+    /// that were verified longest ago. Returns nil while the store cannot restore the history.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
         survey(newest: history)
         guard let reach, reach.history == history else { return nil }

@@ -3,11 +3,11 @@ internal import MartletBackupStores
 internal import MartletStreams
 internal import Synchronization
 
-/// Whether the store has ever taken a snapshot from this local directory. Until then a refusal is a mistake in the
-/// settings, which must end the backup; afterwards it is an outage, which must not. Smaller files do not count: they
-/// restore nothing, and a store may take them while it refuses uploads in parts.
+/// Tracks whether the remote store has ever accepted a snapshot from this local directory. Until it has, a rejected
+/// upload means a mistake in the settings, which must stop the backup. Afterwards it means an outage, which must not.
+/// Smaller files do not count: they restore nothing, and a store may accept them while it rejects multipart uploads.
 ///
-/// The file `accepted-by` in the local directory has the name of the last store that has taken one.
+/// The file `accepted-by` in the local directory has the name of the last store that has accepted a snapshot.
 final class FirstUpload: Sendable {
     private static let fileName: String = "accepted-by"
 
@@ -15,7 +15,8 @@ final class FirstUpload: Sendable {
     private let store: [UInt8]
     private let state: Mutex<(hasSucceeded: Bool, isRecorded: Bool, refusal: String?)>
 
-    /// - Parameter hasSentSnapshot: whether some store has taken one. It decides if the file is missing.
+    /// Reads the file `accepted-by` in the directory `path`.
+    /// - Parameter hasSentSnapshot: whether any store has accepted a snapshot. It is used only if the file is missing.
     init(from path: String, to store: String, hasSentSnapshot: Bool) {
         directory = DirectoryStore(path)
         self.store = Array(store.utf8)
@@ -26,14 +27,14 @@ final class FirstUpload: Sendable {
 
     var hasSucceeded: Bool { state.withLock { $0.hasSucceeded } }
 
-    /// Why the store will take none; nil if it has, or still may.
+    /// The reason why the store will never accept a snapshot, or nil if it has accepted one or still may.
     var refusal: String? { state.withLock { $0.hasSucceeded ? nil : $0.refusal } }
 
     func succeeded() {
         state.withLock { state in
             state.hasSucceeded = true
             if state.isRecorded { return }
-            // After a failure the next upload tries again.
+            // If writing the file fails, the next successful upload tries again.
             state.isRecorded = (try? directory.write(BufferedSource(holding: store), size: 0, to: Self.fileName)) != nil
         }
     }
@@ -44,7 +45,8 @@ final class FirstUpload: Sendable {
     }
 }
 
-/// The store has encrypted files, and clear ones must not stand beside them.
+/// The error for a backup without `--encrypt-to` whose store has encrypted files. Unencrypted files must not be added
+/// to them.
 struct EncryptionMissing: StoreFailure, CustomStringConvertible {
     let store: String
     let isLasting: Bool = true

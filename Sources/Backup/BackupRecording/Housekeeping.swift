@@ -2,10 +2,12 @@ internal import FoundationEssentials
 internal import MartletBackupFormat
 internal import MartletStreams
 
-/// Removes expired files, thins older snapshots, merges small files and scrubs. It needs neither the cluster nor free
-/// disk space.
+/// The background task that maintains a backup's local directory: it removes expired files, thins out older snapshots,
+/// merges small change files, and checks files for damage (the scrub). It needs neither the cluster nor free disk
+/// space.
 struct Housekeeping: Sendable {
-    /// The progress of thinning and scrubbing, saved in the file `checked`, so that a restart reads nothing again.
+    /// The progress of thinning and scrubbing. It is saved in the file `checked`, so that a restart need not read the
+    /// same files again.
     private struct Checked: Codable, Equatable {
         var neededSnapshots: [String] = []
         var scrub: Scrub = Scrub()
@@ -39,7 +41,8 @@ struct Housekeeping: Sendable {
         self.status = status
         self.copy = copy
         merger = ChangeMerger(recipients: recipients)
-        // The span is half an interval short, because snapshots are not taken exactly on time.
+        // The time between two kept snapshots is half an interval short of a whole number of intervals, because
+        // snapshots are not taken exactly on time.
         let span: Double = settings.snapshots.least / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
         thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
         checked = (try? JSONDecoder().decode(Checked.self, from: Data(contentsOf: file))) ?? Checked()
@@ -66,7 +69,7 @@ struct Housekeeping: Sendable {
         func attempt(_ what: String, _ work: () throws -> Void) {
             do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
-        // All timelines, if a full pass is due; otherwise only recent files are merged.
+        // `all` has all timelines if a pass over the whole directory is due. Otherwise only recent files are merged.
         var all: [BackupLine]?
         if pass.isDue { attempt("remove expired files") { all = try removeExpired(interrupt) } }
         attempt("thin snapshots") {
@@ -87,7 +90,7 @@ struct Housekeeping: Sendable {
         try? writer.location.store.write(BufferedSource(holding: bytes), size: 0, to: file.lastPathComponent)
     }
 
-    /// - Returns: the timelines that are left.
+    /// Removes the expired files from the local directory, and returns the timelines that are left.
     private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
         let now = clock.read()
         let span = keep.milliseconds

@@ -1,8 +1,8 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Saves the upload receipts across restarts, one per line; the last line for an object counts. The file is not synced:
-/// a lost receipt is rebuilt from the listing and the local file, without its checksum.
+/// Saves the upload records across restarts, one per line. The last line for an object counts. The file is not synced,
+/// because a lost record is rebuilt from the listing and the local file, though without its checksum.
 struct ReceiptFile: Sendable {
     private let path: String
     private let disk: LinuxDisk = LinuxDisk()

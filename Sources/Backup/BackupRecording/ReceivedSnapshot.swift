@@ -29,11 +29,11 @@ package final class ReceivedSnapshot: Sendable {
                     writer.prepare(.snapshot), headerBytes: BackupHeader.snapshotBytes, threads: 2)))
     }
 
-    /// The uncompressed file.
+    /// The path of the uncompressed file.
     var path: String { file.path }
     package var byteCount: Int64 { streams.withLock { $0.digest.byteCount } }
 
-    /// The last bytes received. At the end they are part of the snapshot's SHA-256.
+    /// The last bytes received so far. Once the download is complete, they are part of the snapshot's SHA-256.
     package var tail: [UInt8] { streams.withLock { $0.tail } }
 
     package func append(_ bytes: [UInt8]) throws {
@@ -46,10 +46,11 @@ package final class ReceivedSnapshot: Sendable {
     }
 
     /// Verifies the snapshot's SHA-256 and every page.
-    /// - Returns: its revision, and the users and leases for its mark file.
+    /// - Returns: the snapshot's revision, and the users and leases for its mark file.
     package func inspect() throws -> (revision: Int64, rows: [MarkedState.Row]) {
         try streams.withLock { try $0.digest.verify() }
-        // On SMB the reader's lock would refuse the writes that are still in the page cache.
+        // The file is closed first, because on SMB the reader's lock would make the writes fail that are still in the
+        // page cache.
         try file.close()
         let database: Database = try DatabaseFile(file.path, patience: .zero).open()
         defer { try? database.close() }

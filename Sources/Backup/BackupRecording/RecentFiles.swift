@@ -3,7 +3,7 @@ internal import MartletBackupFormat
 /// Caches the names of the newest timeline's last files: those that the newest state needs, and those that may still be
 /// merged. Frequent work reads this instead of the directory, so its cost does not grow with the backup's age.
 struct RecentFiles: Sendable {
-    /// Files of the last three minutes are kept, in milliseconds; older ones have been merged.
+    /// The cache keeps the files of this many milliseconds, the last three minutes. Older files have been merged.
     private static let span: Int64 = 180_000
     /// The cache is trimmed only when it has more than this many older files.
     private static let slack: Int = 64
@@ -45,7 +45,8 @@ struct RecentFiles: Sendable {
 
 /// Paces the work that lists a whole backup, so that it takes the same small share of a core at any size.
 struct FullPass: Sendable {
-    /// About 2,000 times the CPU time that one file name costs.
+    /// The pause between two passes for each file in the backup: about 2,000 times the CPU time that one file name
+    /// costs.
     private static let pausePerFile: Duration = .milliseconds(20)
 
     private var next: ContinuousClock.Instant = .now

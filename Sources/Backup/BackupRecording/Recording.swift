@@ -2,7 +2,8 @@ internal import Base
 package import MartletBackupFormat
 internal import MartletBackupRestoring
 
-/// The end of a history in memory: the position that is on disk, and the files that wait to be written, in order.
+/// The in-memory end of the history that is being recorded: the position that is on disk, and the queue of files that
+/// wait to be written. Callers `append` revisions, `seal` them into a queued file, and call `writeNext`.
 package struct Recording: Sendable {
     struct Pending: Sendable {
         var batch: ChangeBatch
@@ -17,9 +18,11 @@ package struct Recording: Sendable {
     var sealed: [Pending] = []
     private var open: ChangeBatch
     private var detector: StepDetector
-    /// The auth revision or `usersCheck` has changed, and the empty mark file that records this is still to be written.
+    /// Whether the auth revision or `usersCheck` has changed, and the empty mark file that records the change is still
+    /// to be written.
     private var owesMark: Bool = false
-    /// The cluster may have been reverted during a disconnection, so its users are unknown until the next snapshot.
+    /// Whether the users are unknown until the next snapshot, because the cluster may have been reverted to an earlier
+    /// state while the backup was disconnected.
     package private(set) var doubtsUsers: Bool = false
 
     package init(continuing end: BackupWriter.End) {
@@ -51,7 +54,7 @@ package struct Recording: Sendable {
     var users: UsersVersion { open.position.users }
     var openBytes: Int { open.byteCount }
 
-    /// The time to record for what arrives now. If the clock has stepped, a clock-step file is queued first.
+    /// Returns the time to record for what arrives now. If the clock has stepped, a clock-step file is queued first.
     package mutating func stamp(_ reading: BackupClock.Reading) -> (time: Int64, step: ClockStep?) {
         let (time, before): (Int64, Int64?) = detector.observe(reading)
         open.position.runTime = reading.runTime
@@ -62,9 +65,11 @@ package struct Recording: Sendable {
         return (time, step.header(history: history, contentBytes: 0).name?.step)
     }
 
+    /// Adds a revision to the open batch.
     /// - Parameter time: the result of the last `stamp`.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) { open.append(changes, at: time) }
 
+    /// Queues the open batch for writing, unless it is empty.
     package mutating func seal() { if !open.isEmpty { add(open) } }
 
     /// Queues a snapshot's mark file after all received changes.
@@ -107,7 +112,7 @@ package struct Recording: Sendable {
     }
 
     /// Records a new auth revision at once, as an empty mark file, since the snapshot with the new users may fail.
-    /// - Parameter answer: nil from an etcd 3.4 that has users or roles.
+    /// - Parameter answer: the cluster's auth revision, or nil from an etcd 3.4 that has users or roles.
     package mutating func observe(_ answer: UsersVersion?, at time: Int64) {
         let hadUsers = open.position.usersCheck == .unsupported || users.revision > 1
         if let answer, users.isKnown, users < answer { owesMark = true }

@@ -4,20 +4,22 @@ internal import MartletOperations
 internal import MartletStreams
 internal import Synchronization
 
-/// The value of `--keep`, which stays with a backup: a start without the flag must not expire what the last one kept.
+/// Remembers the value of `--keep` across restarts, so that a start without the flag does not expire what the last run
+/// kept.
 ///
-/// It is in the file `keep` of the local directory, and in each uploaded heartbeat for a backup on a new host. Both
-/// hold the milliseconds in decimal.
+/// The value is stored in the file `keep` of the local directory, and in each uploaded heartbeat, where a backup on a
+/// new host finds it. Both hold the milliseconds in decimal.
 final class RememberedKeep: Sendable {
     private static let defaultSpan: Duration = .seconds(24 * 3600)
     private static let fileName: String = "keep"
 
     private let directory: DirectoryStore
-    /// Nil while nobody has chosen one.
+    /// The value from the flag, the file or another backup's heartbeat, or nil while the default applies.
     private let chosen: Mutex<Duration?>
 
-    /// - Parameter flag: replaces what is remembered.
-    /// - Throws: without the flag, if the file cannot be read.
+    /// Loads the remembered value from the directory `path`, or stores a new one there.
+    /// - Parameter flag: the value of `--keep`, if given. It replaces the remembered value.
+    /// - Throws: if there is no flag and the file cannot be read.
     init(_ flag: Duration?, in path: String, warn: (String) -> Void) throws {
         let directory: DirectoryStore = DirectoryStore(path)
         self.directory = directory
@@ -34,10 +36,10 @@ final class RememberedKeep: Sendable {
     var span: Duration { chosen.withLock { $0 } ?? Self.defaultSpan }
     var milliseconds: Int64 { Int64(span / .milliseconds(1)) }
 
-    /// What an uploaded heartbeat holds.
+    /// The content of an uploaded heartbeat: the chosen milliseconds, if any, and a line feed.
     var text: [UInt8] { Array((chosen.withLock { $0 == nil } ? "\n" : "\(milliseconds)\n").utf8) }
 
-    /// Takes the longest value of other backups in the store, unless this one has its own.
+    /// Adopts the longest `--keep` of the other backups in the store, unless this backup has a value of its own.
     /// - Returns: whether ``span`` has changed.
     /// - Throws: if a heartbeat cannot be read.
     func inherit(from lines: [BackupLine], in store: any FileStore) throws -> Bool {

@@ -4,25 +4,27 @@ struct RemoteAge {
 
     /// The start of the last verification round that found no damage.
     var verifiedAt: ContinuousClock.Instant?
-    /// The store also has another cluster's history, so a restore needs `--history`.
+    /// Whether the store also has another cluster's history, so that a restore needs `--history`.
     var hasConflictingHistory: Bool = false
-    /// The history of a backup that no longer runs has lost files within `--keep`.
+    /// Whether the history of a backup that no longer runs has lost files within `--keep`.
     var lacksForeignFiles: Bool = false
-    /// The newest history of another backup in the last listing.
+    /// The start time of the newest history of another backup in the last listing.
     var newestForeign: Int64 = 0
     private var copiedAt: ContinuousClock.Instant?
-    /// Since when listing the store has failed.
+    /// The instant since which listing the store has failed, or nil if the last listing succeeded.
     private var failingSince: ContinuousClock.Instant?
-    /// What the store can restore of the newest history; nil if it can restore nothing of that.
+    /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
+    /// history.
     private(set) var reach: CopyState.Reach?
-    /// States that are not uploaded yet, each with the last instant at which it was the cluster's; oldest first.
+    /// The states that are not uploaded yet, oldest first, each with the last instant at which the cluster was in that
+    /// state.
     private var pending: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
 
     var completeAt: ContinuousClock.Instant? { copiedAt.map { min($0, failingSince ?? $0) } }
 
     mutating func noteComparison(hasFailed: Bool) { failingSince = hasFailed ? failingSince ?? .now : nil }
 
-    /// Notes that the local directory has `state`, which was the cluster's at `instant`.
+    /// Records that the local directory has `state`, and that the cluster was in that state at `instant`.
     mutating func mark(_ state: CopyState.Reach, at instant: ContinuousClock.Instant) {
         pending.removeAll { $0.state == state || $0.state.history != state.history }
         // Dropping every other entry makes the reported age too high, never too low.

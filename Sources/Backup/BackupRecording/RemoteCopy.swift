@@ -10,24 +10,27 @@ internal import Synchronization
 /// and snapshots; listings and older uploads; removals; and verification.
 final class RemoteCopy: Sendable {
     private struct State {
-        /// Other backups' timelines in a listing. They are reviewed once this backup has caught up with that time.
+        /// The timelines of other backups in a listing, and the listing's time. They are compared with this backup's
+        /// timeline once it has caught up with that time.
         var listed: (foreign: [BackupLine], at: ContinuousClock.Instant)?
-        /// When to list the store next; nil for at once.
+        /// The time of the next listing of the store, or nil to list it at once.
         var nextListing: ContinuousClock.Instant?
         var hasListed: Bool = false
-        /// Whether the last listing has succeeded. Removals and snapshot uploads pause without one.
+        /// Whether the last listing has succeeded. Removals and snapshot uploads pause after a failed one.
         var isKnown: Bool = true
-        /// Whether the `--keep` of the store's other backups has been read. None of their histories expires before.
+        /// Whether the `--keep` of the store's other backups has been read. None of their histories expires before
+        /// that.
         var knowsKeep: Bool = false
         var base: Retention.Base?
         /// The timelines that conflicted with this backup's at the last comparison.
         var rivals: [String]?
-        /// Nil until two comparisons in a row have found the same rivals.
+        /// The value for `BackupPosition.rivals`. It is nil until two comparisons in a row have found the same
+        /// conflicting timelines.
         var rivalContacts: ClosedRange<Int64>?
         var predecessor: (history: Int64, fingerprint: UInt64)?
-        /// Former hosts' histories that wait for their removal.
+        /// The expired histories of former backup hosts that are still to be removed.
         var expired: [BackupLine] = []
-        /// New change files are delayed until then, because the last upload was slow.
+        /// New change files are delayed until this instant, because the last upload was slow.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
     }
@@ -50,7 +53,7 @@ final class RemoteCopy: Sendable {
     private let status: BackupStatus
     private let state: Mutex<State> = Mutex(State())
     private let arrivals: DispatchSemaphore = DispatchSemaphore(value: 0)
-    /// Signalled when the directory has a new heartbeat.
+    /// A semaphore that is signalled when the local directory has a new heartbeat to upload.
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
     var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
@@ -78,7 +81,8 @@ final class RemoteCopy: Sendable {
         status.update { $0.remote = RemoteAge() }
     }
 
-    /// The threads are never joined: a request to a store that hangs must not delay the process's exit.
+    /// Starts the threads. They are never joined, because a request to a store that hangs must not delay the process's
+    /// exit.
     func start() {
         DispatchQueue(label: "copy").async {
             var pass: FullPass = FullPass()
@@ -111,7 +115,8 @@ final class RemoteCopy: Sendable {
     /// Signals that there is a new file to upload.
     func wake() { arrivals.signal() }
 
-    /// The store's timelines that this directory lacks. Nil if the first listing fails, or takes too long.
+    /// Returns the store's timelines that the local directory lacks, or nil if the first listing fails or takes too
+    /// long.
     func foreignLines() async throws -> [BackupLine]? {
         let end: ContinuousClock.Instant = .now + Self.longestDelay
         while .now < end, state.withLock({ $0.isKnown && !$0.hasListed }) {
@@ -155,7 +160,7 @@ final class RemoteCopy: Sendable {
             $0.busyUntil = hasSent ? .now + rest : before
             $0.hasFailed = false
         }
-        // Another thread may be sending the same file.
+        // Waits briefly even if there was a file to send, because another thread may still be uploading that file.
         _ = arrivals.wait(timeout: .now() + .milliseconds(hasSent ? 5 : 1000))
     }
 
@@ -182,9 +187,11 @@ final class RemoteCopy: Sendable {
         Self.sleep(Self.pollInterval)
     }
 
-    /// - Returns: the pause before the next removals. It is long after a failure: the credentials may forbid them.
+    /// Removes the objects that are no longer needed, and returns the pause before the next removals. The pause is long
+    /// after a failure, because the credentials may forbid removals.
     private func remove(_ pass: inout FullPass) -> Duration {
-        // Until the cluster has answered, this directory may be a clone, and the objects another cluster's.
+        // Nothing is removed until the cluster has answered: this directory may be a clone, and the objects may be
+        // another cluster's.
         guard state.withLock({ $0.isKnown }), status.figures.completeAt != nil else { return Self.pollInterval }
         do {
             if pass.isDue {
@@ -262,7 +269,8 @@ final class RemoteCopy: Sendable {
         for old in found.expired { status.log("\(old.path) has expired") }
         if let fork = found.predecessor { state.withLock { $0.predecessor = (history, fork) } }
         let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
-        // A conflict must show twice: a backup that has just started may share no revision with the others yet.
+        // A conflict counts only if two comparisons in a row show it: a backup that has just started may share no
+        // revision with the others yet.
         let lasting = rivals.filter { before?.contains($0.name) == true }
         if before == rivals.map(\.name) { state.withLock { $0.rivalContacts = found.rivalContacts } }
         status.update { $0.remote?.hasConflictingHistory = !lasting.isEmpty }

@@ -3,16 +3,19 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// Enforces `--keep`: removes the files before the newest intact snapshot that is older than that.
+/// Enforces `--keep` in the local directory. It finds the newest intact snapshot that is older than `--keep`, and
+/// removes the files before that snapshot.
 package struct Retention: Sendable {
     /// The oldest snapshot that a restore within `--keep` needs.
     package struct Base: Equatable, Sendable {
         package let history: Int64
         package let snapshot: BackupName
-        /// The cluster's first history. Earlier histories may be the only copy of another cluster's data, and stay.
+        /// The start time of the cluster's first history. Earlier histories are kept, because they may be the only copy
+        /// of another cluster's data.
         var origin: Int64
 
-        /// The expired paths, in the order in which to remove them. Empty if the timelines lack the snapshot.
+        /// Returns the expired paths, in the order in which to remove them. The result is empty if `lines` lack the
+        /// snapshot.
         package func expired(among lines: [BackupLine]) -> [String] {
             let bearing: [BackupLine] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
             guard !bearing.isEmpty else { return [] }
@@ -38,8 +41,8 @@ package struct Retention: Sendable {
 
     package init() {}
 
-    /// A snapshot must be old enough by both `time` and `runTime`: the wall clock can be set, and files copied from
-    /// another directory have another run time.
+    /// Removes the files before the newest intact snapshot that is old enough by both `time` and `runTime`. Neither is
+    /// enough alone: the wall clock can be set, and files copied from another directory have another run time.
     /// - Parameters:
     ///   - known: all timelines of the directory; nil to list it.
     ///   - interrupt: called often; it throws to stop the work.

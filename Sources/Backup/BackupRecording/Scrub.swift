@@ -9,12 +9,14 @@ package struct Scrub: Codable, Equatable, Sendable {
 
     /// The last path that was read.
     private var cursor: String = ""
-    /// The error by path. These files are read again in each round, until they are repaired or expire.
+    /// The error message of each damaged file, by path. These files are read again in each round, until they are
+    /// repaired or expire.
     private var damaged: [String: String] = [:]
 
     package init() {}
 
-    /// - Parameter advancing: false reads only the files that were damaged, as after a restart.
+    /// Reads the next share of the files, and checks that no file is missing.
+    /// - Parameter advancing: if false, only the files that were damaged are read, as is done after a restart.
     /// - Returns: why some states cannot be restored, with the findings of earlier rounds that still hold.
     package mutating func round(
         at location: BackupLocation, advancing: Bool = true, horizon: Int64 = 0, interrupt: () throws -> Void = {}

@@ -8,7 +8,8 @@ internal import Synchronization
 /// Takes a snapshot, the base backup for later changes, at each interval, when the users have changed, and when the
 /// newest state does not restore. It also runs the trial restores.
 struct SnapshotSchedule: Sendable {
-    /// This member's snapshot has failed, so the backup tries another member. The failure has been logged.
+    /// The error for a failed snapshot from one member, after which the backup tries another member. The failure has
+    /// been logged.
     struct MemberFailure: Error {
         let endpoint: String
     }
@@ -27,7 +28,8 @@ struct SnapshotSchedule: Sendable {
 
     private var verifyInterval: Duration { status.figures.verifyInterval }
 
-    /// Runs until it is cancelled, fails fatally, or wants another member. Other failures must not stop the watch.
+    /// Takes snapshots and runs trial restores until the task is cancelled, an error is fatal, or the backup should
+    /// switch to another member. Other failures are retried here, because they must not stop the watch.
     /// - Parameters:
     ///   - revision: the member's revision when the watch began.
     ///   - mayLeave: whether there are other members to ask.
@@ -56,7 +58,7 @@ struct SnapshotSchedule: Sendable {
                 if ContinuousBackup.isFatal(error) { throw error }
                 try await recorder.giveUpUnlessBegun(after: error)
                 status.failed("no snapshot from \(source.endpoint): \(error)")
-                // It also pauses before it switches members, so that changes are recorded even if all snapshots fail.
+                // The pause also precedes a switch of members, so that changes are recorded even if all snapshots fail.
                 try await Task.sleep(for: pause)
                 if isAsking, mayLeave, !(error is DiskError) { throw MemberFailure(endpoint: source.endpoint) }
                 pause = min(pause * 2, Self.retryPauses.upperBound)
@@ -117,8 +119,8 @@ struct SnapshotSchedule: Sendable {
         var waited: Duration = .zero
         var hasFailed = true
         defer { rest(after: .now - start - waited, hasFailed: hasFailed) }
-        // The first change of users in an interval gets a snapshot, since older releases read no users from marks.
-        // Further ones keep only the mark file, so that they do not fill the disk.
+        // The first change of users in an interval gets a snapshot, since older releases read no users from mark files.
+        // For further changes only the mark file is kept, so that snapshots do not fill the disk.
         let isForUsers: Bool = await recorder.snapshot != nil && isRecent(status.figures.snapshotAt)
         let isKept: Bool = !isForUsers || !isRecent(status.figures.usersSnapshotAt)
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
@@ -144,12 +146,14 @@ struct SnapshotSchedule: Sendable {
         try await blocking { _ in file.discard() }
     }
 
-    /// Keeps the snapshots to their share of the time. After a single failure the next attempt follows at once.
+    /// Schedules the next snapshot so that snapshots take only their share of the time. After a single failure, the
+    /// next attempt follows at once.
     private func rest(after took: Duration, hasFailed: Bool) {
         status.update { figures in
             let failedBefore: Bool = exchange(&figures.hasSnapshotFailed, with: hasFailed)
             let rest: Duration = hasFailed && !failedBefore ? .zero : settings.snapshots.rest(after: took)
-            // Until its snapshot a change of users cannot be restored, so those may take half of the time.
+            // A change of users cannot be restored until it has a snapshot, so such snapshots may take half of the
+            // time.
             figures.snapshotRest = (.now - took + rest, .now + min(rest, took))
             if !hasFailed { figures.snapshotInterval = settings.snapshots.interval(after: took) }
             figures.isTakingSnapshot = false
@@ -193,8 +197,8 @@ struct SnapshotSchedule: Sendable {
         return header
     }
 
-    /// Compares the snapshot with the earlier histories. If that fails, or the store cannot be listed, the snapshot is
-    /// stored all the same, and the next one is compared.
+    /// Runs the lineage check, which compares the snapshot with the earlier histories. If the check fails to complete,
+    /// or the store cannot be listed, the snapshot is stored anyway, and the next snapshot is compared.
     private func checkingLineage(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
         let foreign: [BackupLine]? = copy == nil ? [] : try await copy?.foreignLines()
         let result: BackupPosition = try await blocking { interrupt in
@@ -218,7 +222,8 @@ struct SnapshotSchedule: Sendable {
         return result
     }
 
-    /// - Returns: the time, run time and clock steps when the first bytes arrived. The snapshot's state is older.
+    /// Downloads a snapshot into `file`. Returns the time, the run time and the number of clock steps when its first
+    /// bytes arrived. The snapshot's state is from before that time.
     private func receive(_ file: ReceivedSnapshot, from source: BackupSource) async throws -> (Int64, Int64, Int) {
         try await withThrowingTaskGroup(of: (Int64, Int64, Int)?.self) { group in
             group.addTask {

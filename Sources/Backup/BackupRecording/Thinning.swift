@@ -1,12 +1,14 @@
 package import MartletBackupFormat
 
 /// Removes older snapshots that no restore needs: their mark files have the users and leases, and an earlier snapshot
-/// and the change files have the keys. One is kept per `span`, and another when the changes since then exceed its size:
-/// replay does not compact, so this keeps a restored database below about twice a snapshot's size.
+/// and the change files have the keys. One snapshot is kept per `span`, and another whenever the changes since the last
+/// kept one exceed its size. A replay does not compact, so this keeps a restored database below about twice a
+/// snapshot's size.
 package struct Thinning: Sendable {
-    /// This many of the newest snapshots stay. Of the older ones, one stays for this many intervals.
+    /// The number of newest snapshots that are always kept. Of the older ones, one is kept per this many snapshot
+    /// intervals.
     package static let usualCount: Int = 24
-    /// Up to this many bytes of changes may replace a snapshot, however small that is.
+    /// A snapshot may be replaced by up to this many bytes of changes, however small the snapshot is.
     private static let leastBytes: Int64 = 16 << 20
 
     private let newest: Int
@@ -16,12 +18,14 @@ package struct Thinning: Sendable {
     /// The uncompressed size of each file that has been verified since the last snapshot that stays.
     private var sound: [BackupName: Int64] = [:]
 
+    /// Creates a policy that always keeps the `newest` most recent snapshots.
     /// - Parameter span: the longest time between two snapshots that stay, in milliseconds.
     package init(keeping newest: Int, span: Int64) {
         self.newest = newest
         self.span = span
     }
 
+    /// Removes the snapshots that an earlier snapshot and the change files can replace.
     /// - Parameter lines: all timelines of the directory.
     /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot after a damaged
     ///   file stays.
@@ -80,7 +84,8 @@ package struct Thinning: Sendable {
 }
 
 extension BackupLine {
-    /// The files after the snapshot `base`, up to and including a later mark file. Nil if one is missing.
+    /// Returns the files after the snapshot `base`, up to and including the mark file with `link`. Returns nil if one
+    /// of them is missing.
     func files(from base: BackupName, toMark link: ChainLink?) -> [BackupName]? {
         guard let start = chain.index(reaching: base.revision),
             let end = chain[start...].firstIndex(where: { $0.link == link }), chain[end].kind == .mark,

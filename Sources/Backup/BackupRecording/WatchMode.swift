@@ -1,13 +1,16 @@
-/// How the size of a watch's responses is limited. A response has whole revisions: up to a thousand from etcd.
+/// The ways in which the backup's watch handles large responses. The watch starts as `limited`, and switches mode when
+/// a response is too large. A response has whole revisions, and etcd sends up to a thousand in one.
 enum WatchMode: String {
     /// The client refuses a response above `ContinuousBackup.responseBytes`.
     case limited = ""
-    /// For many large values. It is not the default, because etcd's time to split a response is quadratic in its
-    /// events: a minute if they are small.
+    /// The member splits its responses into fragments, which suits many large values. This is not the default, because
+    /// etcd's time to split a response is quadratic in its events: a minute if they are small.
     case fragments = ", in fragments"
-    /// For the deletion of many keys, which is one revision and is held in memory whole in any case.
+    /// The client accepts responses of any size. This suits the deletion of many keys, which is one revision and is
+    /// held in memory whole in any case.
     case unlimited = ", without a limit on responses"
-    /// A fragment can have as many bytes as the member allows in a request.
+    /// The member sends fragments, and the client accepts any size, because a fragment can have as many bytes as the
+    /// member allows in a request.
     case largeFragments = ", in fragments without a limit"
 
     private static let revisionsInResponse: Int64 = 1000
@@ -16,14 +19,16 @@ enum WatchMode: String {
     var hasLimit: Bool { self == .limited || self == .fragments }
     var hasFragments: Bool { self == .fragments || self == .largeFragments }
 
-    /// The mode to try after the response that follows `revision` was too large.
-    /// - Parameter durable: the last recorded revision, which is later than `revision` while the watch repeats some.
+    /// Returns the mode to try next, after the watch response that follows `revision` was too large.
+    /// - Parameter durable: the last recorded revision. It is later than `revision` while the watch delivers recorded
+    ///   revisions again.
     func widened(after revision: Int64, durable: Int64, at source: BackupSource) async -> WatchMode {
         guard self == .limited else { return .largeFragments }
         guard let head = try? await source.head(),
             let after = try? await source.keyCount(at: min(head.revision, revision + Self.revisionsInResponse))
         else { return .fragments }
-        // Looks for a mass deletion. Its keys may have been created within the repeated revisions.
+        // Looks for a mass deletion. The deleted keys may have been created within the revisions that the watch
+        // delivers again, so the keys are counted at several revisions.
         for earlier in Set([revision, max(revision, durable - 1), durable]).sorted() {
             if let before = try? await source.keyCount(at: earlier), before - after >= Self.manyKeys {
                 return .unlimited

@@ -1,11 +1,11 @@
 internal import Base
 package import MartletBackupFormat
 
-/// What can be restored from a backup's directory.
+/// Lists the ranges of revisions that a backup can restore, and the problems that it finds in the backup's files.
 package struct BackupListing {
-    /// Every revision from a snapshot on, up to the end of its timeline or a gap.
+    /// A range of revisions that can all be restored: from a snapshot up to the end of its timeline, or up to a gap.
     package struct Stretch {
-        /// The name of its timeline.
+        /// The name of the range's timeline.
         package let history: String
         package let clusterID: UInt64
         package let first: (revision: Int64, time: Int64)
@@ -13,26 +13,27 @@ package struct BackupListing {
         package fileprivate(set) var snapshots: Int = 1
     }
 
-    /// By history, oldest first.
+    /// The restorable ranges, grouped by history, oldest first.
     package private(set) var stretches: [Stretch] = []
-    /// Files that are damaged or missing, and why the newest state does not restore.
+    /// Messages about damaged or missing files, and about why the newest state does not restore.
     package private(set) var problems: [String] = []
-    /// Histories whose first snapshot is not there, or not yet.
+    /// The names of the histories whose first snapshot is missing or not finished yet.
     package private(set) var withoutSnapshot: [String] = []
     package private(set) var steps: [ClockStep] = []
-    /// Whether a running backup has removed a snapshot while this was made.
+    /// Whether a running backup has removed a snapshot while this listing was being made.
     private var isOvertaken: Bool = false
 
+    /// Examines the backup at `location`.
     /// - Parameters:
-    ///   - verifying: reads every file; otherwise only names and a few headers.
+    ///   - verifying: whether to read every file. Otherwise only the names and a few headers are read.
     ///   - horizon: see `missingFiles`.
     package init(of location: BackupLocation, verifying: Bool, horizon: Int64 = 0) throws {
         try self.init(once: location, verifying: verifying, horizon)
-        // All that it had listed has expired meanwhile.
+        // Everything that the first attempt listed has expired meanwhile, so list again.
         if stretches.isEmpty, isOvertaken { self = try BackupListing(once: location, verifying: verifying, horizon) }
     }
 
-    /// The losses that file names and heartbeats show, without a decryption key.
+    /// Returns a message for each loss of files that file names and heartbeats show. This needs no decryption key.
     /// - Parameter horizon: histories that have ended by this time are left out.
     package static func missingFiles(in lines: [BackupLine], horizon: Int64) -> [String] {
         var missing: [String] = []
@@ -40,7 +41,7 @@ package struct BackupListing {
             let others = lines[..<index].filter { $0.start == line.start }
             if let first = line.chain.first, !others.contains(where: { $0.chain.first == first }),
                 let before = others.last(where: { $0.lastRevision <= first.firstRevision }),
-                // A fork with a heartbeat of its own stays when the files after it expire.
+                // A fork with a heartbeat of its own is kept when the files after it expire, so that gap is not a loss.
                 !(before.heartbeats.dropLast().contains(where: before.has) && !line.snapshots.isEmpty)
             {
                 missing.append("\(line.gap(after: before.lastRevision))")
@@ -50,7 +51,7 @@ package struct BackupListing {
             if history.allSatisfy({ $0.lastRevision < beat.stored }) {
                 missing.append("the changes up to revision \(beat.stored) are missing in \(line.path)")
             }
-            // Expiry removes the mark too, and may be ahead of the heartbeat.
+            // Expiry also removes the oldest snapshot's mark file, and may have done so since the last heartbeat.
             let mark = line.chain.first { $0.link?.after == beat.base }
             let hasBase = history.flatMap(\.snapshots).contains { snapshot in
                 mark.map { $0.link == snapshot.link || snapshot.time <= $0.time } ?? true
@@ -62,7 +63,7 @@ package struct BackupListing {
 
     private init(once location: BackupLocation, verifying: Bool, _ horizon: Int64) throws {
         let lines: [BackupLine] = try location.lines()
-        // A listing is not atomic, so a loss must show twice.
+        // A listing of the store is not atomic, so a loss counts only if a second listing shows it too.
         if case let missing = Self.missingFiles(in: lines, horizon: horizon), !missing.isEmpty {
             for loss in Self.missingFiles(in: try location.lines(), horizon: horizon) where missing.contains(loss) {
                 note(loss)
@@ -86,7 +87,8 @@ package struct BackupListing {
         }
     }
 
-    /// It lists again: reading all files may have taken hours.
+    /// Returns why the newest state does not restore, or nil if it does. The store is listed again, because reading all
+    /// files may have taken hours.
     private static func obstacle(toNewestAt location: BackupLocation) throws -> String? {
         do {
             let choice = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }.choice
@@ -98,7 +100,8 @@ package struct BackupListing {
         }
     }
 
-    /// Reads what no restore does: marks, steps, and the changes before the first snapshot.
+    /// Verifies the files that `add` does not read: mark files, clock-step files, and the change files before the first
+    /// snapshot.
     private mutating func verifyRemainingFiles(of line: BackupLine) throws {
         let first: Int64 = line.snapshots.first?.revision ?? .max
         for file in line.chain where file.kind != .snapshot && (file.kind != .changes || file.revision <= first) {
@@ -106,7 +109,7 @@ package struct BackupListing {
                 let opened: BackupFile = try line.open(file)
                 if file.kind == .mark { _ = try MarkedState(reading: opened) } else { try opened.read { _ in } }
             } catch let damage as BackupDamage {
-                // A running backup may have merged it, or let it expire.
+                // A missing file is no problem here: a running backup may have merged it, or removed it as expired.
                 if !damage.isMissing { note("\(damage)") }
             }
         }
@@ -119,7 +122,7 @@ package struct BackupListing {
         return isGone
     }
 
-    /// Timelines share files.
+    /// Records a problem unless it is known already. Timelines share files, so a problem can be found several times.
     private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
 
     private mutating func add(
@@ -142,7 +145,8 @@ package struct BackupListing {
         let first: (revision: Int64, time: Int64) = (snapshot.revision, snapshot.time)
         var stretch: Stretch = Stretch(
             history: line.name, clusterID: header.position.clusterID, first: first, last: first)
-        // The last two, so that there is a time if the last one is damaged.
+        // Without verification, only the last two change files are opened. The second to last supplies the end time if
+        // the last is damaged.
         if !verifying, let skipped = line.changes(after: snapshot.revision).dropLast(2).last {
             stretch.last.revision = skipped.revision
         }
@@ -153,7 +157,7 @@ package struct BackupListing {
                 return true
             }
         } catch let damage as BackupDamage {
-            // The changes after a snapshot expire with it.
+            // The change files after a snapshot expire together with it, so their absence is then no damage.
             if try hasExpired(snapshot, of: line) { return }
             note("\(damage)")
         }

@@ -8,28 +8,31 @@ package import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Makes a data directory from a backup: a snapshot, and the changes after it up to a revision or a time.
+/// Creates a data directory from a continuous backup, by restoring a snapshot and replaying the later changes up to a
+/// revision or a time. Set the properties, and then call `run`.
 package struct BackupRestore {
     package typealias Target = RestoreChoice.Target
     package typealias Point = RestoredPoint
 
     package var target: Target = .newest
-    /// The name of the history or the timeline to restore from; nil for the one that has the target.
+    /// The name of the history or timeline to restore from, or nil to use the one that has the target.
     package var history: String?
-    /// For leases that had ended before the backup could ask for their time to live.
+    /// The TTL in seconds for leases that had ended before the backup could ask for their TTL.
     package var fallbackLeaseSeconds: Int64 = 60
-    /// Restores the keys even if the backup lacks the users and roles of the target.
+    /// Whether to restore the keys even if the backup lacks the users and roles that the cluster had at the target.
     package var acceptsOlderUsers: Bool = false
-    /// Whether the bump is chosen here, so that the new cluster begins far above every revision of the backup.
+    /// Whether the restore chooses the revision bump itself, so that the new cluster begins far above every revision of
+    /// the backup.
     package var choosesBump: Bool = false
-    /// Called often; it throws to stop the work.
+    /// A closure that the restore calls often, and that throws to cancel the restore.
     package var interrupt: () throws -> Void = {}
     private let location: BackupLocation
 
     package init(_ location: BackupLocation) { self.location = location }
 
-    /// The backup is only read, and may be running. After an error there is no data directory.
-    /// - Parameter warn: gets what has been worked around.
+    /// Runs the restore. It only reads the backup, which may still be running. After an error there is no data
+    /// directory.
+    /// - Parameter warn: gets a message for each problem that the restore has worked around.
     package func run(
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
     ) throws -> (point: Point, founded: Restore.Founded) {
@@ -54,8 +57,9 @@ package struct BackupRestore {
         return (reached, founded)
     }
 
-    /// The state to restore, and the settings with the bump to use.
-    /// - Throws: `RestoreRefusal` if the members could come to different states, or clients miss the new writes.
+    /// Returns the state to restore, and `restore` with the revision bump to use.
+    /// - Throws: `RestoreRefusal` if the members could be restored to different states, or if clients could miss the
+    ///   new cluster's writes.
     private func plan(_ restore: Restore, _ warn: (String) -> Void) throws -> (RestoreChoice, Restore) {
         let hasPeers: Bool = try restore.newCluster().members.count > 1
         let choice: RestoreChoice
@@ -81,7 +85,7 @@ package struct BackupRestore {
         }
         var restore: Restore = restore
         if choosesBump {
-            // The backup may record more between the restores of two members.
+            // Members cannot each choose the bump, because the backup may record more revisions between their restores.
             guard !hasPeers else { throw refusal("all members must get the same --bump-revision") }
             restore.revisionBump = bump
         }
@@ -100,7 +104,7 @@ package struct BackupRestore {
     private func refusalOfTheNewest(_ choice: RestoreChoice) -> RestoreRefusal {
         let reason = "all members must restore the same state: give each the same --revision or --time"
         var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
-        // `--history` would leave out another history's later changes.
+        // The suggestion has no `--history`, which would leave out the later changes that another history has.
         if case let revision = choice.head.revision, history == nil, choice.sources[0].revision < revision {
             let flags: String = "--revision \(revision)"
             refusal.candidates = [.init(summary: "the newest state", flags: flags, revision: revision)]
@@ -108,7 +112,8 @@ package struct BackupRestore {
         return refusal
     }
 
-    /// Clients have seen every revision of every history, also those of an earlier restore.
+    /// Returns the highest revision of all histories. Clients may have seen any of them, including those of a cluster
+    /// from an earlier restore.
     private static func lastRevision(in lines: [BackupLine]) -> Int64 {
         lines.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
     }
@@ -117,7 +122,8 @@ package struct BackupRestore {
         UInt64(max(0, known - revision)) + Restore.usualBump
     }
 
-    /// The target's keys in a range, as `DatabaseFile.entries` gives them. It restores into a temporary directory.
+    /// Returns the keys in a range as they were at the target, in the form of `DatabaseFile.entries`. To read them, it
+    /// restores the backup into a temporary directory.
     package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
         Point, [Mvccpb_KeyValue]
     ) {
@@ -129,15 +135,16 @@ package struct BackupRestore {
         return (point, try DatabaseFile(directory + "/db", patience: .zero).entries(from: key, to: end))
     }
 
-    /// Restores the newest state from this snapshot and no other, and checks every page.
-    /// - Returns: its revision.
+    /// Runs a trial restore of the newest state from this snapshot and no other, and checks every page of the result.
+    /// - Returns: the restored revision.
     package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
         try Self.extract(line.open(snapshot), to: path, interrupt)
         // The trial must fail where a restore would refuse because of the directory's other histories.
         _ = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }
         var point: Point = Point(snapshot, of: line)
         let choice = RestoreChoice(try LineEnd(line))
-        // A mark that is damaged fails the trial. Users that still wait for their snapshot show in the backup's age.
+        // A damaged mark file fails the trial. A change of users that still waits for its snapshot does not, because
+        // the backup's age metric shows it.
         for mark in line.marksWithoutSnapshot(after: snapshot) { _ = try MarkedState(reading: line.open(mark)) }
         try advance(&point, in: path, choice) { _, _ in }
         let database: Database = try DatabaseFile(path, patience: .zero).open()
@@ -148,7 +155,8 @@ package struct BackupRestore {
         return try database.revision()
     }
 
-    /// Waits at most for the heartbeats' timeout, if the choice depends on whether a backup is still running.
+    /// Chooses the state to restore. If the choice depends on whether a backup is still running, this waits for up to
+    /// `Heartbeat.timeout` to find out.
     private func choose(_ warn: (String) -> Void) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
         let deadline = ContinuousClock.now + .milliseconds(Heartbeat.timeout)
         while true {
@@ -169,7 +177,7 @@ package struct BackupRestore {
     }
 
     /// Restores a timeline's keys up to its first damaged change file.
-    /// - Returns: their revision.
+    /// - Returns: the restored revision.
     func restoreSoundKeys(of end: LineEnd, at path: String) throws -> Int64 {
         var failure = BackupDamage(path: end.line.path, reason: "it has no snapshot")
         for snapshot in end.line.snapshots.reversed() where end.includes(snapshot) {
@@ -181,7 +189,7 @@ package struct BackupRestore {
             var point = Point(snapshot, of: end.line)
             do { try advance(&point, in: path, RestoreChoice(end)) { _, _ in } } catch let damage as BackupDamage {
                 guard !damage.isUnavailable, point.revision < end.revision else { throw damage }
-                // The database may have rows of the damaged file.
+                // The database may have rows of the damaged file, so start again, and stop before that file.
                 return try restoreSoundKeys(of: end.upTo(point.revision), at: path)
             }
             return point.revision
@@ -213,7 +221,8 @@ package struct BackupRestore {
         try file.truncate(to: SnapshotReader(path).size)
     }
 
-    /// After an error `point` is the end of the last sound file.
+    /// Replays the changes from `point` up to the target onto `database`. After an error, `point` is the end of the
+    /// last intact file.
     private func advance(
         _ point: inout Point, in database: String, _ choice: RestoreChoice, warn: (String) -> Void = { _ in },
         _ progress: Progress
@@ -227,7 +236,7 @@ package struct BackupRestore {
         if let state = point.users { try replay.adopt(state, usersOnly: true) }
         try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
         try replay.finish(&point, fallbackSeconds: fallbackLeaseSeconds) { [point] in
-            // Files behind the target must not keep it from being restored.
+            // Unreadable files after the target must not keep the target from being restored.
             do { return try choice.laterTimesToLive(than: point) } catch {
                 warn("the leases of later snapshots cannot be read: \(error)")
                 return [:]

@@ -6,35 +6,38 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Adds recorded changes to a backend file, as the rows that the cluster had for them. It needs no index of the keys.
+/// Replays recorded changes onto a backend file, by writing the same rows that the cluster stored for them. It needs no
+/// index of the keys. Call `add` for each change, and then `finish`.
 struct ChangeReplay {
     private static let commitBytes: Int = 4 << 20
 
-    /// The last one that has been added.
+    /// The last revision that the database has.
     private(set) var revision: Int64
     private let database: Database
     private var rows: SortedRun = SortedRun()
-    /// The keys whose last change has attached them to a lease.
+    /// The lease ID of each key whose last replayed change attached it to a lease.
     private var leased: [DatabaseFile.Digest: Int64] = [:]
-    /// The last seconds that a change had for each lease: a later one may have come too late to ask.
+    /// The last known TTL of each lease, in seconds. A later change may lack the TTL, if the lease had ended before the
+    /// backup could ask for it.
     private var granted: [Int64: Int64] = [:]
 
     init(onto path: String) throws {
         var options: Database.Options = Database.Options()
         options.mapCapacity = DatabaseFile.mapCapacity(for: try LinuxDisk().open(path, .read).size())
-        // Nobody uses the file before the restore has synced it.
+        // Syncs are skipped, because nothing uses the file before the restore has synced it.
         options.noSync = true
         options.vacuumBytes = 0
         database = try Database.open(path, on: LinuxDisk(), options: options)
         revision = try database.revision()
     }
 
-    /// Call it before `finish`, which adds to the leases.
+    /// Replaces the database's users, and unless `usersOnly` its leases and alarms, by those in `state`. Call this
+    /// before `finish`, which adds to the leases.
     mutating func adopt(_ state: MarkedState, usersOnly: Bool) throws {
         try commit { try state.write(in: $0, usersOnly: usersOnly) }
     }
 
-    /// The caller passes whole revisions.
+    /// Adds one put or deletion. The caller must pass all changes of each revision, in order.
     mutating func add(_ change: StoredChanges.Change, of file: StoredChanges) throws {
         precondition(change.revision.main == revision + (change.revision.sub == 0 ? 1 : 0), "a gap behind \(revision)")
         revision = change.revision.main
@@ -48,9 +51,9 @@ struct ChangeReplay {
         if rows.bytes.count >= Self.commitBytes { try commit { _ in } }
     }
 
-    /// Grants the leases of the changed keys, and notes in `point` where their seconds come from.
-    /// - Parameter lookUp: gives the seconds by lease ID. It is called once, and only if there is a lease that neither
-    ///   the changes nor the snapshot know.
+    /// Grants the leases of the changed keys, and counts in `point` how many TTLs were unknown or inferred.
+    /// - Parameter lookUp: returns TTLs in seconds by lease ID. It is called at most once, and only if there is a lease
+    ///   that neither the changes nor the snapshot know.
     mutating func finish(_ point: inout RestoredPoint, fallbackSeconds: Int64, lookUp: () -> [Int64: Int64]) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
         var unknown = 0

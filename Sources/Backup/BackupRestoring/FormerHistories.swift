@@ -1,13 +1,16 @@
 package import MartletBackupFormat
 package import MartletOperations
 
-/// The plan of `backup prune`. A history may go only if its backup has recorded its end, and another history
-/// continues it and restores, or is replaced in turn. Times can keep a history, but never decide which is ahead.
+/// The plan of `backup prune`: the initializer selects the histories to remove, and `remove` deletes their files.
+///
+/// A history may be removed only if its backup has recorded a clean stop, and another history continues it that either
+/// restores or is replaced in turn. Timestamps can be a reason to keep a history, but never decide which history is
+/// ahead.
 package struct FormerHistories {
     package enum Selection {
-        /// The histories that no restore to this time or a later one needs.
+        /// Selects the histories that no restore to this time or a later one needs.
         case before(Int64)
-        /// With `force`, also if no other history replaces them.
+        /// Selects histories by name. With `force`, they are removed even if no other history replaces them.
         case named([String], force: Bool = false)
     }
 
@@ -15,20 +18,22 @@ package struct FormerHistories {
         package let name: String
         package let lastRevision: Int64
         package let endTime: Int64
-        /// Snapshots first: an interruption leaves none whose changes are missing.
+        /// The history's files. Snapshots come first, so that an interrupted removal leaves no snapshot without its
+        /// change files.
         package let paths: [String]
     }
 
     /// The histories to remove, oldest first.
     package private(set) var histories: [History] = []
-    /// Why selected histories may still be needed. They stay unless their removal is forced.
+    /// The reasons why selected histories may still be needed. Those histories stay unless their removal is forced.
     package private(set) var doubts: [String] = []
-    /// What a restore without a target gives afterwards.
+    /// The state that a restore without a target gives after the removal.
     package private(set) var newest: RestoredPoint
     private let store: any FileStore
     private let listed: Set<String>
 
-    /// Changes nothing. It reads all files of the newest state that stays, and throws if that does not restore.
+    /// Makes the plan, and removes nothing. It reads all files of the newest state that stays, and throws if that state
+    /// does not restore.
     package init(_ selection: Selection, at location: BackupLocation, now: Int64) throws {
         store = location.store
         listed = Set(try location.store.list())
@@ -55,7 +60,8 @@ package struct FormerHistories {
         let head = choice.head
         let ends = try lines.map(LineEnd.init)
         var kept = [head.line, newest.line]
-        // A backup whose snapshots fail records only that the users changed. A replica may have their only copy.
+        // A backup whose snapshots fail records only that the users changed. Another backup of the same cluster (a
+        // replica) may then have the only copy of the new users, so the replicas are kept.
         if newest.users != nil { kept += choice.replicas.map(\.line) }
         let outdated = try head.outdated(among: ends, before: horizon).map(\.line)
         let witnesses = try head.witnesses(among: ends)
@@ -74,7 +80,7 @@ package struct FormerHistories {
             if let doubt { doubts.append("\(line.name) \(doubt)") }
             if !(isNamed || outdated.contains(where: line.isSame)) || (doubt != nil && !force) { kept.append(line) }
         }
-        // The forks of a history share files and heartbeats.
+        // The forks of a history share files and heartbeats, so paths that a kept timeline uses must not be removed.
         var taken = Set(kept.flatMap { $0.allPaths + $0.heartbeats.map(\.path) })
         histories = lines.filter { !kept.contains(where: $0.isSame) }.map { line in
             let paths = (line.allPaths + line.heartbeats.map(\.path)).filter { taken.insert($0).inserted }
@@ -82,7 +88,9 @@ package struct FormerHistories {
         }
     }
 
-    /// - Throws: before any removal, if a history has got a file since the plan was made, or the one to keep is gone.
+    /// Removes the files of the planned histories.
+    /// - Throws: before any removal, if one of those histories has got a new file since the plan was made, or if the
+    ///   history to keep has lost its snapshots.
     package func remove(progress: Progress) throws {
         let paths = histories.flatMap(\.paths)
         let others = try Set(store.list()).subtracting(paths)
@@ -101,13 +109,13 @@ package struct FormerHistories {
 }
 
 extension LineEnd {
-    /// The timelines of this one's cluster that no restore to `horizon` or later needs.
+    /// Returns the earlier timelines of this timeline's cluster that no restore to `horizon` or later needs.
     func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
         let witnesses = try witnesses(among: ends).map(\.line)
         return own.filter { old in
-            // Restores need a history up to a successor's snapshot, if the cluster was idle until then. A successor
-            // with a shorter `--keep` has expired that snapshot.
+            // Restores need an old history until a later history has a snapshot, if the cluster was idle until then. If
+            // the later history has a shorter `--keep`, that snapshot may have expired already.
             let hasSuccessor = (own + [self]).map(\.line).contains { next in
                 let bases = next.snapshots.filter { $0.revision >= old.revision }
                 return next.lastContact > old.line.lastContact && next.start <= horizon
@@ -117,8 +125,10 @@ extension LineEnd {
         }
     }
 
-    /// The timelines without which a former cluster would pass for this one's past, and expire. Unless this timeline
-    /// shows that the former one was restored, that is the first that does, or else the one that tells them apart.
+    /// Returns the timelines that must be kept as evidence: without them, a former cluster's history would look like
+    /// this cluster's past, and would expire. No evidence is needed if this timeline itself shows that the former
+    /// cluster was replaced by a restore. Otherwise the evidence is the first timeline that shows the restore, or else
+    /// the one that tells the two clusters apart.
     fileprivate func witnesses(among ends: [LineEnd]) throws -> [(line: BackupLine, former: BackupLine)] {
         let own = try ends.filter { try continues($0, among: ends) }
         return try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
@@ -133,7 +143,8 @@ extension LineEnd {
         try succession(of: former) == .branches && replaces(former, among: ends)
     }
 
-    /// Whether the other is an earlier timeline of this cluster. A removal waits for the writer's verdict on that.
+    /// Whether `other` is an earlier timeline of this cluster. The answer permits a removal, so it needs the backup's
+    /// lineage check (`isJudged`), a recorded predecessor, or equal checksums.
     private func continues(_ other: LineEnd, among ends: [LineEnd]) throws -> Bool {
         guard try position?.isJudged == true || hasPredecessor(other) || agrees(with: other) == true else {
             return false
@@ -142,8 +153,9 @@ extension LineEnd {
             && inheritor(against: other, among: ends) == nil
     }
 
-    /// A history of this cluster that does not carry the other on, by an inherited origin from between the other's end
-    /// and its heir's start. The history that recorded that origin may have expired.
+    /// Finds a history of this cluster that does not continue `other`, and whose inherited origin dates from between
+    /// the end of `other` and the start of its `successor`. The history that first recorded that origin may have
+    /// expired.
     private func inheritor(against other: LineEnd, among ends: [LineEnd]) throws -> LineEnd? {
         guard origin.history != other.origin.history else { return nil }
         let start = try successor(of: other, among: ends).line.start
@@ -160,7 +172,8 @@ extension LineEnd {
             return "has revision \(old.revision), and no history that stays is known to continue it"
         }
         if try RestoreChoice.users(at: self) < RestoreChoice.users(at: old) { return "has the newest users and roles" }
-        // Silence proves nothing: a backup may only be cut off from the store.
+        // Only a final heartbeat shows that the old backup has stopped. A silent one may just be cut off from the
+        // store.
         let hasEnded = old.line.heartbeats.last.map { $0.isFinal && $0.position.revision >= old.revision } == true
         return hasEnded ? nil : "is replaced by \(line.name), but its backup has recorded no stop, and may be running"
     }

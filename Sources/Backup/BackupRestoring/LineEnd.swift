@@ -1,24 +1,27 @@
 package import MartletBackupFormat
 
-/// A timeline up to a recovery target, and its relation to other timelines. The rules are in docs/formats/backup.md.
+/// A timeline up to a recovery target. Restores and expiry compare these values to decide which timeline replaces
+/// which. The rules are in docs/formats/backup.md.
 package struct LineEnd {
     /// Why one timeline replaces another as the source of a restore.
     enum Succession {
-        /// It has the other's last revision, and neither checksums nor revisions contradict that they are one cluster.
+        /// The timeline has the other's last revision, and neither checksums nor revisions contradict that both are of
+        /// one cluster.
         case extends
-        /// It began after the other's end, when the cluster was restored or the backup's host was reverted.
+        /// The timeline began after the other's end, when the cluster was restored or the backup's host was reverted.
         case branches
-        /// It began after the other's end with the same cluster ID, and nothing went back. No revision is in both.
+        /// The timeline began after the other's end with the same cluster ID, and no revision, raft index or auth
+        /// revision went back. The two have no revision in common.
         case resumes
     }
 
-    /// Milliseconds by which the clocks of two hosts may differ.
+    /// The milliseconds by which the clocks of two hosts may differ.
     static let skew: Int64 = 500
 
     package let line: BackupLine
-    /// The end of the whole timeline. Nil if neither a file nor a heartbeat can be read.
+    /// The position at the end of the whole timeline, or nil if neither a file nor a heartbeat can be read.
     package let position: BackupPosition?
-    /// Set if the target is a time.
+    /// The target's moment if the target is a time, and otherwise nil.
     var moment: BackupLine.Moment?
     var revision: Int64
     /// The last time up to the target at which the cluster is known to have had this state.
@@ -34,7 +37,7 @@ package struct LineEnd {
         if let end, end.origin.history > 0 {
             origin = end.origin
         } else {
-            // Files of 0.3.0 record no origin. Their oldest snapshot is the nearest to it.
+            // Files of Martlet 0.3.0 record no origin. The oldest snapshot is the best approximation of it.
             let first = line.snapshots.first ?? line.chain.first
             let index = try first.flatMap(line.header)?.position.raftIndex
             origin = BackupOrigin(history: line.start, revision: first?.revision ?? 0, raftIndex: index ?? .max)
@@ -52,20 +55,21 @@ package struct LineEnd {
         file.revision <= revision && moment.map { line.had(file, at: $0) } ?? true
     }
 
-    /// The index in the chain of the last file that has a part of the target's state.
+    /// The index in the timeline's `chain` of the last file that holds a part of the target's state.
     var lastFile: Int? { line.chain.lastIndex { includes($0) || $0.holds(revision) } }
 
-    /// The timelines that no other replaces. A restore needs exactly one.
+    /// Returns the timelines that no other timeline replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
     package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
         try ends.filter { end in try !ends.reversed().contains { try $0.replaces(end, among: ends, now: now) } }
     }
 
-    /// Whether this timeline's cluster replaces the other, as its heir sees that.
+    /// Whether this timeline's cluster replaces `other`. The comparison uses the history that `successor` returns.
     func replaces(_ other: LineEnd, among ends: [LineEnd], now: Int64? = nil) throws -> Bool {
         let successor = try successor(of: other, among: ends)
         if try successor.succession(of: other, now: now) != nil { return true }
-        // An inherited origin outlasts its history, and shows a restore that the heir came too late to see.
+        // An inherited origin survives the history that recorded it, and can show a restore that happened before the
+        // successor began.
         guard origin.isRestored, origin.history < successor.origin.history, !successor.origin.isUnrelated,
             !successor.hasRecordedConflict(other)
         else { return false }
@@ -74,27 +78,30 @@ package struct LineEnd {
         }
     }
 
-    /// The history of this timeline's cluster that has found the other in conflict, or else the first after the other's
-    /// end. Only that one saw how the cluster came back: by the time of a later one, it may have overtaken the other.
+    /// Returns the history of this timeline's cluster that has recorded a conflict with `other`, or else the first one
+    /// after the end of `other`. Only that history saw in which state the cluster came back: by the time of a later
+    /// history, the cluster may have overtaken the revision of `other`.
     func successor(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
         guard origin.history != other.origin.history else { return self }
         let next = ends.filter { other.line.lastContact < $0.line.start && $0.line.start < line.start }
         return try (ends.filter { $0.hasRecordedConflict(other) } + next).first(where: sharesCluster) ?? self
     }
 
-    /// Whether this timeline extends or resumes the other.
+    /// Whether this timeline continues the cluster of `other`, with an overlap (`extends`) or after a gap (`resumes`).
     func carriesOn(_ other: LineEnd) throws -> Bool { try succession(of: other) ?? .branches != .branches }
 
     func sharesCluster(with other: LineEnd) throws -> Bool {
         try other.position != nil && (other.line.isSame(as: line) || carriesOn(other) || other.carriesOn(self))
     }
 
-    /// Whether the writer has recorded a conflict with the other. The files that showed it expire.
+    /// Whether this timeline's backup has recorded a conflict with `other`. The record is needed because the files that
+    /// showed the conflict expire.
     private func hasRecordedConflict(_ other: LineEnd) -> Bool {
         let recorded = [position, line.heartbeats.last?.position].compactMap { $0?.rivals }.filter { $0.upperBound > 0 }
         return line.start != other.line.start && recorded.contains { $0.contains(other.line.lastContact) }
     }
 
+    /// Returns why this timeline replaces `other`, or nil if it does not.
     /// - Parameter isRestored: whether an earlier origin of this cluster shows a restore.
     func succession(of other: LineEnd, now: Int64? = nil, isRestored: Bool = false) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
@@ -103,7 +110,8 @@ package struct LineEnd {
         let isSame = isSameCluster(as: other)
         if agreement == true, isSame { return try !hasRecordedConflict(other) && extends(other) ? .extends : nil }
         guard line.start != other.line.start, let position else { return nil }
-        // Compaction, expiry and encryption hide checksums. Then only a fact can tell two clusters apart.
+        // Compaction, expiry and encryption can leave no checksums to compare. The timelines then count as one
+        // cluster's unless other evidence tells them apart.
         let mayBeSame =
             agreement == nil && isSame && !hasRecordedConflict(other) && !differsAtOrigin(from: other)
             && !other.differsAtOrigin(from: self)
@@ -111,7 +119,8 @@ package struct LineEnd {
         guard beganAfter(other) else {
             return try mayBeSame && overlaps && !other.beganAfter(self) && extends(other) ? .extends : nil
         }
-        // The other's next heartbeat may show that its cluster is alive. A writer that retries in vain shows nothing.
+        // If the other backup reached its cluster recently and still runs, its next heartbeat may show that this
+        // cluster is alive. A backup that only retries without success is no such evidence.
         let beats = other.line.heartbeats
         if let now, now - other.line.lastContact < Heartbeat.timeout, beats.contains(where: { $0.isFresh(at: now) }) {
             guard mayBeSame, revision == other.revision else { return nil }
@@ -124,7 +133,8 @@ package struct LineEnd {
         {
             return overlaps ? .extends : .resumes
         }
-        // The cluster is a new one. If the old one was alive after its start, it may be a rehearsal's copy.
+        // This timeline is of a new cluster. If the old cluster was still alive after this timeline's start, the new
+        // one may be only a test restore, and does not replace it.
         guard isNewer, !beats.contains(where: { [line.start, origin.history].contains($0.witnessed) }),
             !isSame || isAhead || agreement == false
         else { return nil }
@@ -132,13 +142,14 @@ package struct LineEnd {
         return try agrees(with: other, at: origin.revision) == true ? .branches : nil
     }
 
-    /// Whether both have recorded some revisions of one cluster.
+    /// Whether both timelines are recordings of one cluster that have some revisions in common.
     package func isReplica(of other: LineEnd) throws -> Bool {
         if line.isSame(as: other.line) { return true }
         return try succession(of: other) == .extends || other.succession(of: self) == .extends
     }
 
-    /// Whether this timeline's end cannot be read, and the other has received the same revision at the same time.
+    /// Whether this timeline's last change file is unreadable, and `other` received the same revision at about the same
+    /// time.
     func endsUnread(like other: LineEnd) throws -> Bool {
         guard revision == other.revision, let ours = line.chain.file(holding: revision),
             let theirs = other.line.chain.file(holding: revision), abs(ours.time - theirs.time) < Heartbeat.timeout
@@ -148,7 +159,8 @@ package struct LineEnd {
 
     func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
 
-    /// Compares the checksums of the writes up to a revision. Nil if one of the timelines lacks them.
+    /// Compares both timelines' checksums of the writes up to `revision`. Returns nil if one of them lacks the
+    /// checksums.
     func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
         guard [line, other.line].allSatisfy({ $0.chain.first?.revisionBefore ?? .max <= revision }) else { return nil }
         let ours = try line.checksums(upTo: revision)
@@ -160,12 +172,14 @@ package struct LineEnd {
         let shared = min(revision, other.revision)
         let last = min(line.lastRevision, other.line.lastRevision)
         if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
-        // Of an encrypted timeline only the heartbeat has a checksum. An equal one says nothing about later writes.
+        // An encrypted timeline shows only the checksum in its heartbeat. If that one is equal, later writes may still
+        // differ, so only a mismatch counts.
         let known = min(position?.revision ?? last, other.position?.revision ?? last)
         return try known < last && agrees(with: other, at: known) == false ? false : nil
     }
 
-    /// Whether the other's cluster had another revision when this one's origin was recorded, or contradicts its keys.
+    /// Whether this timeline's origin shows that `other` is of a different cluster: `other` had another revision when
+    /// the origin was recorded, or the lineage check has found contradicting keys.
     private func differsAtOrigin(from other: LineEnd) -> Bool {
         guard origin == position?.origin, other.origin == other.position?.origin, origin.history != other.origin.history
         else { return false }
@@ -176,7 +190,8 @@ package struct LineEnd {
             || (other.line.lastRevision < origin.revision && other.line.lastContact > after)
     }
 
-    /// A restore can keep the cluster ID, but it resets the raft index.
+    /// Whether both timelines have the same cluster ID, and no restore lies between their origins. A restore can keep
+    /// the cluster ID, but it resets the raft index.
     private func isSameCluster(as other: LineEnd) -> Bool {
         guard let ours = position, let theirs = other.position else { return true }
         let wasReset = ours.origin.isRestored(since: theirs.origin) || theirs.origin.isRestored(since: ours.origin)
@@ -188,8 +203,8 @@ package struct LineEnd {
         return max(line.start, min(line.firstTime, time)) > other.line.lastContact
     }
 
-    /// Revisions decide which timeline is ahead. Clocks can only object: a cluster that had the lower revision at the
-    /// later time has gone back.
+    /// Whether this timeline is ahead of `other` in the same cluster. Revisions decide that, and times can only rule it
+    /// out: a cluster that had the lower revision at the later time has gone back.
     private func extends(_ other: LineEnd) throws -> Bool {
         let links = [line, other.line].map { $0.chain.last?.link?.after ?? 0 }
         guard (revision, time, line.start, links[0]) > (other.revision, other.time, other.line.start, links[1]),
@@ -200,14 +215,15 @@ package struct LineEnd {
         return other.time <= max(line.start, min(time + Self.skew, next + Heartbeat.timeout))
     }
 
-    /// Where the timeline stood at its first mark, or else at its end. Nil if it has no auth revision.
+    /// Returns the timeline's position at its first mark file, or else at its end. Returns nil if that position has no
+    /// auth revision.
     private func firstPosition() throws -> BackupPosition? {
         let first = try line.chain.first { $0.kind == .mark }.flatMap(line.header)?.position ?? position
         return first?.users.isKnown == true ? first : nil
     }
 
-    /// Whether a later position lacks this timeline's users. One cluster never lowers its auth revision, and has one
-    /// set of users for each.
+    /// Whether the position `later` cannot follow from this timeline's users. A cluster never lowers its auth revision,
+    /// and has one set of users for each auth revision.
     func hasLostUsers(at later: BackupPosition) -> Bool {
         guard let position, later.users.isKnown else { return false }
         return later.users < position.users || position.contradictsUserNames(of: later)
@@ -217,7 +233,8 @@ package struct LineEnd {
         try firstPosition().map(other.hasLostUsers) ?? false
     }
 
-    /// Whether the cluster had a lower auth revision after the other's end. A revert can undo a change of users alone.
+    /// Whether this timeline's cluster had a lower auth revision after the end of `other`. That reveals a revert of the
+    /// cluster that undid only a change of users, and no write.
     private func hasOlderUsers(after other: LineEnd) throws -> Bool {
         guard let ours = position, let theirs = other.position?.users, ours.users.isKnown else { return false }
         if beganAfter(other), try min(ours.users, firstPosition()?.users ?? ours.users) < theirs { return true }
@@ -227,10 +244,12 @@ package struct LineEnd {
         return try hasUndone(theirs, of: LineEnd(other.line))
     }
 
-    /// Whether the writes after the other's revision have a lower auth revision than `theirs`, which it had by then.
+    /// Whether this timeline's writes after the revision of `other` were recorded with a lower auth revision than
+    /// `theirs`, which `other` had reached by then.
     func hasUndone(_ theirs: UsersVersion, of other: LineEnd) throws -> Bool {
         guard let next = line.chain.file(holding: other.revision + 1) else { return false }
-        // If the next file is damaged, an earlier one must have the other's users.
+        // If the next change file is damaged, one of the two files before it must have reached the auth revision
+        // `theirs`.
         guard let first = try line.header(next)?.position else {
             let before = try line.chain.prefix { $0 != next }.suffix(2).compactMap(line.header)
             return !before.contains { theirs <= $0.position.users }
@@ -238,21 +257,24 @@ package struct LineEnd {
         guard first.usersCheck.hasAnswer, first.users.isKnown, first.users < theirs else { return false }
         let files = other.line.chain.filter(other.includes)
         if first.time > files.last?.time ?? other.line.endTime { return true }
-        // A writer whose watch lags also has newer users at a lower revision, but not in a snapshot.
+        // A backup whose watch lags also records newer users at a lower revision, so only the users in a snapshot
+        // count.
         let marked = try files.reversed().first { try other.line.state(in: $0) != nil }
         let taken = try other.line.snapshots.last(where: other.includes).flatMap(other.line.header)?.position.users
         return try [marked.flatMap(other.line.state(in:))?.users, taken].contains { first.users < $0 ?? first.users }
     }
 
-    /// Within one history: whether all files that only this timeline has were written after the other's end.
+    /// Whether this timeline is a fork of the same history as `other`, and all files that only this timeline has were
+    /// written after the end of `other`.
     private func forks(after other: LineEnd) throws -> Bool {
         guard line.start == other.line.start else { return false }
         let shared = Set(other.line.chain)
         let own = line.chain.filter { !shared.contains($0) && includes($0) }
         let early = own.prefix { ($0.time, $0.revision) <= (other.time, other.revision) }
         guard early.count < own.count else { return false }
-        // A reverted host may still be catching up with the writes that it has missed. Writers without an origin, up
-        // to 0.3.0, leave no heartbeat that could confirm the state.
+        // A backup on a reverted host may still be catching up with the writes that it has missed, so a heartbeat or a
+        // snapshot must confirm its state. Releases up to 0.3.0, whose files have no origin, write no heartbeats and
+        // are exempt.
         let isConfirmed = line.heartbeats.contains { line.has($0) && $0.confirmed >= own[0].time }
         let hasSnapshot = line.snapshots.contains { it in it.time > other.time && own.contains { $0.link == it.link } }
         if !isConfirmed, !hasSnapshot, position?.origin.history != 0 {
@@ -261,7 +283,8 @@ package struct LineEnd {
         }
         guard let last = early.last else {
             if hasPredecessor(other) { return true }
-            // Once a clone's first files have expired, nothing else shows whether both backups ran at the same time.
+            // Once a clone's first files have expired, only the heartbeats show whether both backups ran at the same
+            // time.
             let isClone = other.line.heartbeats.dropLast().contains { !line.has($0) && $0.time < own[0].time }
             return !isClone || own[0] != line.chain[0] || shared.contains { $0.link?.after == own[0].link?.before }
         }

@@ -5,10 +5,10 @@ package import MartletBolt
 internal import MartletEtcdProto
 
 extension MarkedState {
-    /// The buckets that a restore keeps, and that no change records.
+    /// The buckets that a restore keeps, but whose changes a watch does not report.
     private static let buckets: [BackendBucket] = [.alarm, .auth, .authRoles, .authUsers, .lease]
 
-    /// What `AuthStatus` would have answered when the snapshot was taken.
+    /// The auth revision and state that `AuthStatus` would have reported when the snapshot was taken.
     var users: UsersVersion {
         func value(_ key: String) -> [UInt8] {
             rows.first { $0.bucket == BackendBucket.auth.nameBytes && $0.key == Array(key.utf8) }?.value ?? []
@@ -23,7 +23,8 @@ extension MarkedState {
         return UsersChecksum(CRC32C.checksum(accounts.flatMap(\.value)), names: names, at: users)
     }
 
-    /// The seconds by lease ID. Damaged rows are left out: a target before the damage must restore all the same.
+    /// The granted TTL in seconds, by lease ID. Damaged rows are left out, because a target before the damage must
+    /// still restore.
     package var timesToLive: [Int64: Int64] {
         var seconds: [Int64: Int64] = [:]
         for row in rows where row.bucket == BackendBucket.lease.nameBytes {
@@ -50,7 +51,8 @@ extension MarkedState {
         return rows
     }
 
-    /// Replaces the buckets of an older snapshot.
+    /// Replaces the buckets of an older snapshot by the rows of this state. With `usersOnly`, leases and alarms are
+    /// kept.
     func write(in transaction: WriteTransaction, usersOnly: Bool) throws {
         for name in (usersOnly ? [.auth, .authRoles, .authUsers] : Self.buckets).map(\.nameBytes) {
             if try transaction.bucket(name) != nil { try transaction.deleteBucket(name) }

@@ -2,27 +2,28 @@ internal import Base
 package import MartletBackupFormat
 package import MartletOperations
 
-/// The state that has been restored.
+/// Describes the state that a restore has reached, and the files that it came from.
 package struct RestoredPoint {
     /// The timeline that has the snapshot.
     let line: BackupLine
     package var history: String { line.name }
-    /// The cluster that was backed up.
+    /// The ID of the cluster that was backed up.
     package fileprivate(set) var clusterID: UInt64 = 0
     package let snapshot: BackupName
     package fileprivate(set) var revision: Int64
-    /// When the backup received it.
+    /// The time at which the backup received `revision`.
     package fileprivate(set) var time: Int64
     package fileprivate(set) var changes: Int = 0
-    /// Tells it from the same revision of another timeline after the same snapshot.
+    /// A checksum of the replayed revisions. It tells this state from the same revision of another timeline that starts
+    /// from the same snapshot.
     fileprivate(set) var chain: UInt64 = 0
-    /// The users and leases of a later snapshot that is not there, which replace those of `snapshot`.
+    /// The users and leases from the mark file of a later snapshot that is missing. They replace those in `snapshot`.
     package internal(set) var marked: MarkedState?
-    /// The mark that has the users and roles of the target, if neither `snapshot` nor `marked` does.
+    /// The content of the mark file that has the target's users and roles, if neither `snapshot` nor `marked` has them.
     package internal(set) var users: MarkedState?
-    /// Leases that have got the time to live for unknown ones.
+    /// The number of leases whose TTL is unknown, and that got the fallback TTL.
     package internal(set) var unknownLeases: Int = 0
-    /// Leases that have got the time to live of a later snapshot. Their IDs may have been granted again by then.
+    /// The number of leases whose TTL was taken from a later snapshot. Their IDs may have been granted again by then.
     package internal(set) var inferredLeases: Int = 0
     var leaseChecksum: UInt32 = 0
 
@@ -35,11 +36,11 @@ package struct RestoredPoint {
 }
 
 extension RestoreChoice {
-    /// Restores from the first source whose files are sound.
+    /// Restores from the first timeline in `sources` whose files are intact.
     /// - Parameters:
-    ///   - load: starts over from a snapshot.
-    ///   - replay: calls `advance`.
-    /// - Throws: `RestoreRefusal`, with what each source can still give.
+    ///   - load: replaces the database by a snapshot.
+    ///   - replay: applies the later changes, by calling `advance`.
+    /// - Throws: `RestoreRefusal`, which lists what each source can still restore.
     package func restore(
         acceptingOlderUsers: Bool = false, _ warn: (String) -> Void, load: (BackupFile) throws -> Void,
         replay: (inout RestoredPoint) throws -> Void
@@ -56,7 +57,8 @@ extension RestoreChoice {
                 let doubt = try addUsers(to: &point, from: source).map { "users and roles may be outdated: \($0)" }
                 if let doubt, !acceptingOlderUsers {
                     var refusal = RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users")
-                    // With its own name, a replica that ends early would give only its own keys.
+                    // A replica that ends before the target would restore only its own keys if `--history` named it, so
+                    // a command without that flag is suggested first.
                     if source.revision < head.revision, sources[0].line.isSame(as: source.line) {
                         let flags = "--revision \(head.revision) --accept-older-users"
                         let summary = "all keys, from several histories"
@@ -82,15 +84,17 @@ extension RestoreChoice {
     }
 
     /// Passes the changes from `point` up to the target to `apply`.
-    /// - Throws: `BackupDamage`; `point` is the end of the last sound file then.
+    /// - Throws: `BackupDamage`. In that case `point` is the end of the last intact file.
     package func advance(
         _ point: inout RestoredPoint, progress: Progress = { _, _ in }, interrupt: () throws -> Void = {},
         apply: (StoredChanges.Change, StoredChanges) throws -> Void
     ) throws {
-        // A snapshot can arrive before its last changes, and the leases of its mark fit only its own keys.
+        // A snapshot can arrive before its last changes, and the leases in its mark file fit only the snapshot's own
+        // keys. So the replay goes at least up to that snapshot's revision.
         let base = point.revision
         let target = max(head.revision, point.marked?.revision ?? 0)
-        // A replica that stands in for a damaged file may end before the target.
+        // The snapshot may come from a replica (another backup of the cluster) that ends before the target, so the
+        // replay continues in the target's own timeline.
         for var line in [point.line, head.line] where point.revision < target {
             try line.forEachFile(after: point.revision) { file in
                 var next: RestoredPoint = point

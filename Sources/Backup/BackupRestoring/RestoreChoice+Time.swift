@@ -1,9 +1,10 @@
 internal import Base
 internal import MartletBackupFormat
 
-// Point-in-time recovery. The cluster records no times, so they are those of the backup's clock.
+// This extension implements point-in-time recovery. The cluster records no times, so all times are by the backup's
+// clock.
 extension RestoreChoice {
-    /// The timeline that has the cluster's state at a time, up to that time.
+    /// Returns the timeline that has the cluster's state at `time`, cut off at that time.
     static func end(at time: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void) throws
         -> LineEnd
     {
@@ -13,7 +14,8 @@ extension RestoreChoice {
         for var end in all {
             let line = end.line
             let moments = end.line.moments(at: time)
-            // A history's name is ahead of its clock if an earlier history of its directory ended later.
+            // A history's start time is ahead of the clock if the clock was set back to before the end of an earlier
+            // history in the same directory. Both histories may then contain `time`.
             let isRepeated = !moments.isEmpty && line.start > time && ends.contains { time <= $0.line.endTime }
             guard moments.count <= 1, !isRepeated else {
                 throw RestoreRefusal("the backup's clock has shown that time more than once", offering: all)
@@ -29,7 +31,8 @@ extension RestoreChoice {
         guard !ends.isEmpty else { throw RestoreRefusal(unknown, offering: all) }
         let head = try only(among: ends, now: now)
         for other in all where other.line.start != head.line.start && other.line.start <= time && time < other.time {
-            // Another cluster's files of that time may have expired.
+            // Another cluster's history that spans `time` makes the target ambiguous, even if its files of that time
+            // have expired.
             guard !ends.contains(where: { $0.line.start == other.line.start }), try other.agrees(with: head) != true,
                 try other.succession(of: LineEnd(head.line)) == nil
             else { continue }
@@ -45,7 +48,8 @@ extension RestoreChoice {
             let ending = "the backup ends at \(RFC3339.text(milliseconds: head.time)), before that time"
             let beats: [Heartbeat] = try all.filter { try $0.line.isSame(as: head.line) || head.isReplica(of: $0) }
                 .flatMap(\.line.heartbeats)
-            // The cluster may have taken any number of writes since. Old formats do not show when they stopped.
+            // The cluster may have accepted any number of writes since the backup stopped. Old formats have no
+            // heartbeats, so they do not show when it stopped.
             guard beats.isEmpty || beats.contains(where: { $0.time >= time }) else {
                 var refusal: RestoreRefusal = RestoreRefusal(ending + ", and was not running then", offering: [head])
                 if let now {

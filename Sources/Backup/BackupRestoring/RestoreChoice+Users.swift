@@ -1,14 +1,16 @@
 internal import MartletBackupFormat
 
-// The watch does not report users and roles. Snapshots and marks hold them, and each file names their auth revision.
+// The watch does not report users and roles. Snapshots and mark files hold them, and each file's header has the auth
+// revision.
 extension RestoreChoice {
     /// Gives `point` the leases and users of the target, where they differ from those of its snapshot.
-    /// - Returns: why the users may be outdated; nil if they are right.
+    /// - Returns: why the users may be outdated, or nil if they are correct.
     func addUsers(to point: inout RestoredPoint, from source: LineEnd) throws -> String? {
         let line = source.line
         let later = line.chain.drop { $0.link != point.snapshot.link }.dropFirst()
         let marks = later.filter { $0.kind == .mark || $0.kind == .snapshot }
-        // A snapshot arrives before its mark is written, so the next mark with content can belong to the target.
+        // A snapshot arrives before its mark file is written, so the first mark file with content after the target can
+        // still describe a state up to the target.
         var unusable: BackupName?
         for mark in marks.prefix(marks.count(where: source.includes) + 2).reversed() where point.marked == nil {
             if let state = try line.state(in: mark) {
@@ -35,7 +37,8 @@ extension RestoreChoice {
         if hasLostMark || ![line, lender.line].allSatisfy(head.line.isSame) {
             if let doubt = try checkStandIn(&point, at: found, from: lender) { return doubt }
         }
-        // A backup that catches up asks for the auth revision long after the write, so a replica may know better.
+        // A backup that is catching up asks for the auth revision long after the write, so the recorded one may be too
+        // high. A replica can confirm that the older users are correct.
         let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
         if found < written ?? found, try !isConfirmed(point, by: { $0.revision == head.revision }) { return loss }
         if let lost = historyWithOtherUsers { return "\(lost) had others, and its files are missing" }
@@ -46,7 +49,7 @@ extension RestoreChoice {
         for end in replicas where !end.line.isSame(as: line) {
             let mark = try Self.unusableMark(in: end, after: since)
             guard let doubt = try Self.lostMark(in: end, unusable: mark, after: since, found) else { continue }
-            // The source stands in for a replica's mark only if it was following the cluster at the target.
+            // The source makes up for a replica's lost mark file only if it was following the cluster at the target.
             let wasFollowing =
                 try source.moment.map(line.state(at:))?.isCertain
                 ?? (line.lastRevision > head.revision || line.confirmedTime >= end.time)
@@ -56,11 +59,12 @@ extension RestoreChoice {
         return isNewest ? nil : "the last snapshot before the target is damaged"
     }
 
-    /// The last mark with this auth revision up to the target, or else the next one.
+    /// Returns the content of the last mark file with this auth revision up to the target, or else of the next one.
     private static func mark(of version: UsersVersion, in end: LineEnd) throws -> MarkedState? {
         let marks = end.line.chain.filter { $0.kind == .mark }
         let count = marks.count(where: end.includes)
-        // After a reconnection in doubt, the same auth revision may stand for other users.
+        // Later mark files count only up to a reconnection that left the users in doubt. After it, the same auth
+        // revision may stand for other users.
         let ahead = try marks.dropFirst(count).prefix(2).prefix {
             try end.line.header($0)?.position.usersCheck ?? .reconnected != .reconnected
         }
@@ -68,9 +72,10 @@ extension RestoreChoice {
             .first { $0.users == version }
     }
 
-    /// A revert can reuse an auth revision, so users from an older mark or a replica need the checksum that the
-    /// target's own timeline has recorded. Where that differs, `point` gets the timeline's own users.
-    /// - Returns: why the users may be outdated; nil if they are right.
+    /// Checks users that come from an older mark file or from a replica against the checksum that the target's own
+    /// timeline has recorded, because a reverted cluster can reuse an auth revision. If the checksum differs, `point`
+    /// gets the timeline's own users.
+    /// - Returns: why the users may be outdated, or nil if they are correct.
     private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
         -> String?
     {
@@ -88,13 +93,15 @@ extension RestoreChoice {
             if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return conflict }
             let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
             guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return conflict }
-            // A later mark may differ too: the members of etcd 3.4 each hash a password with their own salt.
+            // The checksum in a later mark file may differ without a change of users, because each member of etcd 3.4
+            // hashes a password with its own salt.
             guard checksum == recorded[0] else { continue }
             guard head.includes(own.snapshot(nil)) else { return conflict }
             point.users = own
         }
         guard isFromReplica, recorded.isEmpty, try !Self.nextMarkConfirms(point, in: head) else { return nil }
-        // Without a checksum, only a write after the replica's last mark shows that no revert has undone its users.
+        // Without a checksum, only a write after the replica's last mark file shows that no revert has undone its
+        // users.
         if let last = lender.line.chain.last(where: lender.includes), last.kind != .changes,
             last.revision < head.revision, version.revision > 1, head.position?.origin.history != 0
         {
@@ -107,7 +114,8 @@ extension RestoreChoice {
         return try unconfirmed(version, of: point, in: lender)
     }
 
-    /// A later history of which only the heartbeat is left, and which has the target's revision with other users.
+    /// The name of a later history of which only the heartbeat is left, and which has the target's revision with other
+    /// users.
     private var historyWithOtherUsers: String? {
         guard let end = head.position, end.users.isKnown, end.revision == head.revision else { return nil }
         let later = head.line.orphanedHeartbeats.filter {
@@ -120,14 +128,15 @@ extension RestoreChoice {
         }.map { BackupName.history($0.history) }
     }
 
-    /// The checksum of the users that `point` has. Nil for a snapshot of 0.3.0 or earlier that lacks its mark file.
+    /// Returns the checksum of the users that `point` has, or nil for a snapshot of Martlet 0.3.0 or earlier that lacks
+    /// its mark file.
     private static func usersChecksum(of point: RestoredPoint) throws -> UsersChecksum? {
         let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
         return try (point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:)))?.usersChecksum
             ?? (point.line.header(point.snapshot)?.position.usersChecksum).flatMap { $0 == UsersChecksum() ? nil : $0 }
     }
 
-    /// The last mark up to the target, if neither it nor its snapshot tells its users.
+    /// Returns the last mark file up to the target, if its users can be read neither from it nor from its snapshot.
     private static func unusableMark(in end: LineEnd, after time: Int64) throws -> BackupName? {
         guard let mark = end.line.chain.last(where: { $0.kind == .mark && end.includes($0) }), mark.time > time else {
             return nil
@@ -136,7 +145,8 @@ extension RestoreChoice {
         return try end.line.state(in: mark) == nil && snapshot.flatMap(end.line.header) == nil ? mark : nil
     }
 
-    /// If the last mark file is lost, the next readable header or heartbeat must show the same auth revision.
+    /// Returns why a lost mark file leaves the users in doubt, or nil if it does not. There is no doubt if the next
+    /// readable header or heartbeat shows the same auth revision.
     private static func lostMark(in end: LineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
         throws -> String?
     {
@@ -156,7 +166,8 @@ extension RestoreChoice {
         return isLastLost && users < beat.users ? doubt(end.revision) : nil
     }
 
-    /// If a timeline had no answer about the users at the target, its next answer or snapshot must show no change.
+    /// Returns why the users are in doubt if the backup's request for the auth revision had failed at the target.
+    /// Returns nil if the next answer or the next snapshot shows that they had not changed.
     private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
         var missed: [BackupPosition] = []
         var answer: BackupPosition?
@@ -171,7 +182,8 @@ extension RestoreChoice {
             }
             missed.append(position)
         }
-        // A cluster that is lost takes its last changes of users with it, like its last writes.
+        // If the cluster never answered again because it was lost, the users count as unchanged: its last changes of
+        // users are lost with it, like its last writes.
         let isSame =
             answer.map { $0.users <= users && !missed.contains(where: $0.contradictsUsers) }
             ?? !missed.contains(where: \.usersCheck.isInDoubt)
@@ -183,7 +195,7 @@ extension RestoreChoice {
         return hasWitness ? nil : "no snapshot has confirmed them since the backup reconnected"
     }
 
-    /// Whether one of some replicas has the same users at the target, and no doubt about them.
+    /// Whether one of the replicas that `isWitness` selects has the same users at the target, with no doubt about them.
     private func isConfirmed(_ point: RestoredPoint, by isWitness: (LineEnd) -> Bool) throws -> Bool {
         guard let used = try Self.usersChecksum(of: point) else { return false }
         return try replicas.filter(isWitness).contains { end in
@@ -193,7 +205,8 @@ extension RestoreChoice {
         }
     }
 
-    /// Whether the first snapshot after the target still had the same users; of etcd 3.4, the same auth revision.
+    /// Whether the first snapshot after the target still had the same users. For etcd 3.4, whose members salt passwords
+    /// differently, only the auth revision is compared.
     private static func nextMarkConfirms(_ point: RestoredPoint, in end: LineEnd) throws -> Bool {
         guard let used = try usersChecksum(of: point) else { return false }
         for mark in end.line.chain where !end.includes(mark) {
@@ -204,7 +217,7 @@ extension RestoreChoice {
         return false
     }
 
-    /// The auth revision that a timeline shows the cluster to have reached by the target.
+    /// Returns the auth revision that the cluster had reached by the target, as far as this timeline shows.
     static func users(at end: LineEnd) throws -> UsersVersion {
         let mark = end.line.chain.last { $0.kind == .mark && end.includes($0) }
         let files = [mark, end.line.snapshots.last(where: end.includes)].compactMap(\.self)

@@ -1,12 +1,13 @@
 package import MartletBackupFormat
 internal import MartletOperations
 
-/// The state that a recovery target means, and the timelines from which it can be restored.
+/// Resolves a recovery target to one state of the cluster, and finds the timelines from which that state can be
+/// restored. Create a choice with `make`, and then call `restore`.
 package struct RestoreChoice {
     package enum Target: Equatable {
         case newest
         case revision(Int64)
-        /// Milliseconds since 1970: all that the backup had received by then.
+        /// All writes that the backup had received by this time, in milliseconds since 1970.
         case time(Int64)
 
         /// Whether the target may be in a fork that ends within a merged file.
@@ -14,7 +15,8 @@ package struct RestoreChoice {
             switch self {
             case .newest: false
             case .revision(let revision): merged.holds(revision)
-            // The merged file spans a minute of run time, which leaves out the pause of a revert.
+            // A merged file spans a minute of run time, but run time leaves out the pause of a reverted host. So the
+            // margin is an hour.
             case .time(let time): abs(merged.time - time) <= 3_600_000
             }
         }
@@ -30,16 +32,17 @@ package struct RestoreChoice {
     private(set) var replicas: [LineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
     package private(set) var sources: [LineEnd]
-    /// All timelines with the cluster ID of `head`, whole.
+    /// All timelines with the same cluster ID as `head`, not cut off at the target.
     private(set) var linesOfCluster: [BackupLine] = []
 
-    /// The newest state of one timeline.
+    /// Chooses the state at the end of one timeline, without looking at others.
     init(_ end: LineEnd) {
         head = end
         replicas = [end]
         sources = [end]
     }
 
+    /// Chooses the state that `target` means among `lines`.
     /// - Parameter name: the value of `--history`.
     /// - Throws: `RestoreRefusal`.
     init(_ target: Target, named name: String?, among lines: [BackupLine], now: Int64?, _ warn: (String) -> Void) throws
@@ -58,7 +61,8 @@ package struct RestoreChoice {
         let whole = try LineEnd(head.line)
         linesOfCluster = all.filter { $0.position?.clusterID == head.position?.clusterID }.map(\.line)
         for other in all where !other.line.isSame(as: head.line) {
-            // A backup for another key may have died before a heartbeat with the checksum of its last revision.
+            // A backup that encrypts for another key may have died before it wrote a heartbeat with the checksum of its
+            // last revision. Its timeline is then matched by revision and time.
             guard try whole.agrees(with: other) ?? whole.endsUnread(like: other), try other.isReplica(of: whole)
             else { continue }
             var end = other.upTo(head.revision)
@@ -81,9 +85,10 @@ package struct RestoreChoice {
         throw RestoreRefusal(gap ?? "the snapshot is missing in \(head.line.path), or not finished", offering: all)
     }
 
-    /// Lists the location, and chooses. A running backup may change files meanwhile, so a refusal is checked again.
+    /// Lists the location, and chooses the state that `target` means. A running backup may change files meanwhile, so
+    /// after a refusal the location is listed again.
     /// - Parameter now: the present time, to tell which heartbeats are fresh.
-    /// - Returns: also all timelines.
+    /// - Returns: the choice, and all timelines at the location.
     package static func make(
         _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
     ) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
@@ -106,14 +111,14 @@ package struct RestoreChoice {
         }
     }
 
-    /// The one timeline that no other replaces.
+    /// Returns the one timeline that no other replaces, and throws `RestoreRefusal` unless there is exactly one.
     static func only(among ends: [LineEnd], now: Int64?) throws -> LineEnd {
         let current = try LineEnd.current(among: ends, now: now)
         guard current.count == 1 else { throw RestoreRefusal(severalClusters, offering: ends) }
         return current[0]
     }
 
-    /// Refuses the end of a timeline as the newest state if a heartbeat shows a later one.
+    /// Refuses to take the end of `head` as the newest state if a heartbeat shows that there was a later state.
     static func checkNothingFollows(_ head: LineEnd, among all: [LineEnd]) throws {
         for end in all {
             guard let stored = end.line.heartbeats.last?.stored, stored > head.revision, try head.isReplica(of: end),
@@ -137,7 +142,8 @@ package struct RestoreChoice {
         }
     }
 
-    /// A revision names a state only if all clusters and forks that may have had it had the same writes up to it.
+    /// Returns the timeline that has `revision`, cut off there. A revision identifies a state only if all clusters and
+    /// forks that may have reached it had the same writes up to it.
     private static func end(with revision: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?) throws -> LineEnd {
         let bases = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision }
         var holders = bases.filter { revision <= $0.revision }
@@ -153,7 +159,7 @@ package struct RestoreChoice {
         for other in holders + current where try !other.isReplica(of: end) {
             let agreement = try other.agrees(with: end, at: revision)
             if other.line.start == end.line.start, agreement == true || revision == 1 { continue }
-            // A restored cluster counts the same revisions again, unless a bump has skipped them.
+            // A restored cluster uses the same revision numbers again, unless a revision bump has skipped them.
             let hasPassed = other.position?.origin.revision ?? 0 < revision && revision <= other.revision
             let repeats = try hasPassed && other.line.start != end.line.start && other.succession(of: end) == .branches
             let isHolder = holders.contains { $0.line.isSame(as: other.line) }

@@ -1,19 +1,22 @@
 internal import Base
 internal import MartletBackupFormat
 
-/// A restore that could give wrong keys or users, and the restores that the operator can run instead.
+/// The error for a restore that could give wrong keys or users. It lists the restores that the operator can run
+/// instead.
 package struct RestoreRefusal: Error, CustomStringConvertible {
+    /// A restore that the operator can run instead of the refused one.
     package struct Candidate: Sendable {
         package var summary: String
-        /// With `--revision` they replace `--history`, `--revision` and `--time`; with `--bump-revision`, that one.
+        /// The command-line flags of this restore. If they include `--revision`, they replace the operator's
+        /// `--history`, `--revision` and `--time`. If they include `--bump-revision`, they replace that flag.
         package var flags: String
-        /// The revision that it restores.
+        /// The revision that this candidate restores.
         var revision: Int64
     }
 
     package internal(set) var reason: String
     package internal(set) var candidates: [Candidate] = []
-    /// Whether the next heartbeat of a backup that seems to run may end the doubt.
+    /// Whether a backup seems to be running, so that its next heartbeat may remove the reason for the refusal.
     var awaitsHeartbeat: Bool = false
 
     init(_ reason: String, offering ends: [LineEnd], adding flag: String = "") {

@@ -7,13 +7,15 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-// An emptied or reverted cluster keeps its ID, and can overtake its old revision unseen. So the writer compares one
-// snapshot of each history with the history before, and records the verdict in the origin. See docs/formats/backup.md.
+// The lineage check. An emptied or reverted cluster keeps its ID, and can overtake its old revision while no backup is
+// watching. So the backup compares one snapshot of each history with the history before, and records the result in the
+// origin. See "The verdict" in docs/formats/backup.md.
 extension BackupPosition {
-    /// Gives the verdict on the snapshot at this position. The origin is inherited from the directory's previous
-    /// history if that is of the same cluster, and becomes unrelated if a fact contradicts what the names suggest.
+    /// Runs the lineage check for the snapshot at this position, and stores the result in `origin`. The origin is
+    /// inherited from the directory's previous history if that history is of the same cluster. It becomes `unrelated`
+    /// if the snapshot contradicts a history that the file names suggest it continues.
     /// - Parameter contradicts: whether the snapshot contradicts a timeline; see `BackupRestore.isContradicted`.
-    /// - Throws: if a history cannot be compared. The origin then has what was inherited before.
+    /// - Throws: if a history cannot be compared. `origin` then keeps what it has inherited up to that point.
     package mutating func judge(
         after local: [BackupLine], _ foreign: [BackupLine], contradicts: (LineEnd, _ fork: Int64?) throws -> Bool
     ) throws {
@@ -32,7 +34,8 @@ extension BackupPosition {
             }
             return try own?.agrees(with: end) != true && contradicts(end, fork)
         }
-        // An inherited origin is older than the histories of other hosts in between.
+        // An inherited origin is older than the histories that other hosts have recorded since, so those are compared
+        // with the present state instead.
         func isFollowed(_ end: LineEnd) -> Bool {
             follows(end, at: (first.history..<start).contains(end.time) ? present : first)
         }
@@ -41,7 +44,8 @@ extension BackupPosition {
             try end.position?.clusterID == clusterID && ours.last?.time ?? .max < end.time
                 && end.time + LineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
         }
-        // A verdict covers the histories that had ended when its own began. Without one, they are compared here.
+        // The lineage check of an earlier history covers the histories that had ended when it began. Histories that no
+        // such check covers are compared here.
         var covered = Int64.min
         var step = first
         while !wentBack, let previous = ours.last(where: { $0.origin.history < origin.history }),
@@ -52,7 +56,8 @@ extension BackupPosition {
             step = previous.origin
             if previous.position?.isJudged == true { covered = max(covered, previous.line.start) }
         }
-        // A history of 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. This throws for it.
+        // A history of Martlet 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. The call below throws
+        // for such a history.
         for end in theirs where end.time >= covered && end.position == nil { _ = try contradicts(end, 0) }
         var hasFormer = origin != first
         for end in theirs.reversed() where end.time >= covered && isFollowed(end) {
@@ -62,13 +67,13 @@ extension BackupPosition {
             if end.position?.isJudged == true { covered = max(covered, end.line.start) }
             hasFormer = true
         }
-        // A cluster may be restored from any earlier history, also after a later one has contradicted that.
+        // A cluster may be restored from any earlier history, even from one that a later history has contradicted.
         let sources = !hasFormer && first.isRestored ? theirs + ours : []
         let contradictsAll = try sources.reversed().allSatisfy { try isContradicted($0, upTo: first.restoredRevision) }
         if contradictsAll, !sources.isEmpty { origin = first.unrelated }
     }
 
-    /// Whether a cluster can have come from a timeline's end to `start` by writes alone.
+    /// Whether a cluster can have got from the end of `previous` to `start` by writes alone.
     private func follows(_ previous: LineEnd, at start: BackupOrigin) -> Bool {
         guard let end = previous.position else { return false }
         return end.clusterID == clusterID && previous.revision <= start.revision && end.raftIndex <= start.raftIndex
@@ -78,13 +83,14 @@ extension BackupPosition {
 
 extension BackupRestore {
     private typealias Digest = DatabaseFile.Digest
-    /// A put, or a deletion with a create revision of 0.
+    /// One write to a key. `created` is 0 for a deletion.
     private typealias Write = (revision: Revision, created: Int64, version: Int64)
 
-    /// Whether the database at `path` cannot descend from a timeline. It restores that next to `path`, up to a damaged
-    /// change file; one that is encrypted is compared only by the checksum of its last write.
+    /// Whether the database at `path` cannot descend from the timeline `end`. To find out, the timeline is restored
+    /// next to `path`, up to its first damaged change file. An encrypted timeline is compared only by the checksum of
+    /// its last write.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
-    /// - Throws: `BackupDamage` if no snapshot is sound, or a file is unavailable.
+    /// - Throws: `BackupDamage` if no snapshot is intact, or a file is unavailable.
     package func isContradicted(_ end: LineEnd, by path: String, upTo fork: Int64?) throws -> Bool {
         let restored = path + ".earlier"
         defer { try? LinuxDisk().remove(restored) }
@@ -93,7 +99,8 @@ extension BackupRestore {
         let reached = (try? earlier.get()) ?? 0
         var rows = [Revision: Digest]()
         var lastWrite = [UInt8]()
-        // The keys that must have existed at the timeline's end, with their last writes in the database and there.
+        // The keys that must have existed at the timeline's end, each with its last write in the database (`ours`) and
+        // in the timeline (`theirs`).
         var survivors: [Digest: (ours: Write, theirs: Write?)] = [:]
         let compacted = try forEachRow(in: path) { key, write, row in
             let isShared = write.revision.main <= min(reached, fork ?? .max)
@@ -124,7 +131,7 @@ extension BackupRestore {
     }
 
     /// Passes the writes in a database to `take`, oldest first.
-    /// - Returns: the revision up to which a compaction may have removed some.
+    /// - Returns: the revision up to which a compaction may have removed writes.
     @discardableResult private func forEachRow(in path: String, take: (Digest, Write, [UInt8]) -> Void) throws -> Int64
     {
         let database = try DatabaseFile(path, patience: .zero).open()

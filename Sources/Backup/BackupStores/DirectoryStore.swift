@@ -4,6 +4,7 @@ internal import MartletPlatformLinux
 package import MartletStreams
 package import Platform
 
+/// A `FileStore` that keeps a backup's files in a directory of a local or mounted file system.
 package struct DirectoryStore: FileStore {
     package let name: String
 
@@ -11,7 +12,7 @@ package struct DirectoryStore: FileStore {
 
     package init(_ directory: String) { name = directory }
 
-    /// Creates a missing directory.
+    /// Creates the store, and also its directory if that is missing.
     package init(creating directory: String) throws {
         name = directory
         try LinuxDisk().createDirectories(LinuxDisk().absolutePath(directory))
@@ -23,7 +24,7 @@ package struct DirectoryStore: FileStore {
             guard BackupName.history(of: history) != nil else { return [] }
             do throws(DiskError) { return try LinuxDisk().list("\(name)/\(history)").map { "\(history)/\($0)" } } catch
             {
-                // The retention of a running backup has removed it.
+                // A running backup may have removed the history's directory as expired since the listing.
                 guard error.reason == .notFound else { throw error }
                 return []
             }
@@ -34,7 +35,7 @@ package struct DirectoryStore: FileStore {
         var sizes: [String: Int64] = [:]
         for path in try list() {
             do throws(DiskError) { sizes[path] = try LinuxDisk().open("\(name)/\(path)", .read).size() } catch {
-                // It has been removed or renamed since the listing.
+                // The file may have been removed or renamed since the listing.
                 guard error.reason == .notFound else { throw error }
             }
         }
@@ -50,7 +51,7 @@ package struct DirectoryStore: FileStore {
     package func write(_ source: any ByteSource, size: Int64, to path: String) throws {
         let disk = LinuxDisk()
         let target = "\(name)/\(path)"
-        // Not the store itself: it may be a file system that has been unmounted.
+        // The store's own directory is never created here, because it may be on a file system that has been unmounted.
         guard try disk.exists(name) else { throw OperationError("\(name) does not exist") }
         guard !wasMountPoint || disk.isMountPoint(name + "/.") else { throw OperationError("\(name) is not mounted") }
         try disk.createDirectories(parent(of: target))

@@ -1,7 +1,7 @@
 internal import Base
 internal import NIOHTTP1
 
-/// What a server has sent for a request.
+/// An HTTP response with its body in memory, from the object store or from a provider of credentials.
 struct HTTPAnswer: Sendable {
     var status: UInt = 0
     var headers: HTTPHeaders = [:]
@@ -17,11 +17,12 @@ struct HTTPAnswer: Sendable {
         return RFC3339.milliseconds(of: "\(words[3])-\(month < 9 ? "0" : "")\(month + 1)-\(words[1])T\(words[4])Z")
     }
 
-    /// The status with the server's words, as one short line for the log.
-    /// - Parameter secrets: those of the request. Servers quote a value that they find invalid.
+    /// Returns the status and the server's message `words` as one short line for the log.
+    /// - Parameter secrets: the request's secrets, which are removed from the message. Servers quote a value that they
+    ///   find invalid.
     func summary(_ words: String, hiding secrets: [String?]) -> String {
         var text: String = words
-        // A shorter one would match ordinary words.
+        // A secret shorter than 8 bytes is not replaced, because it would match ordinary words.
         for case let secret? in secrets where secret.utf8.count >= 8 {
             for form in [secret, S3Signature.escape(secret)] { text = text.replacing(form, with: "(secret)") }
         }

@@ -1,17 +1,17 @@
 internal import FoundationEssentials
 internal import MartletOperations
 
-/// The address of a service, from a variable.
+/// The base URL of a service such as S3 or STS, taken from an environment variable or derived from an AWS region.
 struct HTTPEndpoint: Sendable {
     let scheme: String
-    /// With the port, unless that is the scheme's own. An address of IPv6 has its brackets.
+    /// The host, with the port unless that is the scheme's default. An IPv6 address keeps its brackets.
     let host: String
-    /// Escaped; empty, or with a slash at its start and none at its end.
+    /// The percent-encoded path. It is empty, or has a leading slash and no trailing slash.
     let path: String
 
     var url: String { "\(scheme)://\(host)\(path)" }
 
-    /// AWS's own endpoint of a service, such as `sts`.
+    /// Creates AWS's own endpoint of a service, such as `sts`.
     init(service: String, region: String) {
         let domain: String =
             region.hasPrefix("cn-") ? "amazonaws.com.cn" : region.hasPrefix("eusc-") ? "amazonaws.eu" : "amazonaws.com"
@@ -20,7 +20,7 @@ struct HTTPEndpoint: Sendable {
         path = ""
     }
 
-    /// The endpoint in the first of these variables that is set; nil if none is.
+    /// Parses the endpoint in the first of these variables that is set. Returns nil if none is set.
     init?(_ names: String..., in variables: [String: String], like example: String) throws {
         guard let name = names.first(where: { variables[$0] != nil }), let text = variables[name] else { return nil }
         guard let (origin, parts) = Self.split(text), parts.query == nil else {
@@ -37,7 +37,8 @@ struct HTTPEndpoint: Sendable {
         path = ""
     }
 
-    /// - Returns: the scheme and the host alone, and all parts; nil unless the text is a URL of HTTP without a user.
+    /// Parses a URL, and returns its origin (the scheme and the host) and all its components. Returns nil unless the
+    /// text is an HTTP or HTTPS URL without a user name.
     static func split(_ text: String) -> (origin: HTTPEndpoint, parts: URLComponents)? {
         guard let parts = URLComponents(string: text), let scheme = parts.scheme?.lowercased(),
             ["http", "https"].contains(scheme), let host = parts.percentEncodedHost, !host.isEmpty,

@@ -12,32 +12,36 @@ internal import NIOHTTP1
 internal import NIOPosix
 internal import Synchronization
 
-/// A request that has got no whole answer.
+/// The error for a request that did not get a complete response.
 struct HTTPFailure: Error, CustomStringConvertible {
-    /// As far as it has come; its status is 0 if nothing has.
+    /// The part of the response that has arrived. Its status is 0 if nothing has.
     let partial: HTTPAnswer
     let description: String
 }
 
-/// Sends single requests of HTTP/1.1, and ends one whose connection falls silent. Calls block, and several threads may
-/// make them.
+/// Sends single HTTP/1.1 requests, and cancels a request whose connection stalls. Its methods block, and are
+/// thread-safe.
 package final class HTTPTransport: Sendable {
-    /// A body is written in pieces, so that its progress shows. The kernel holds about as much unsent.
+    /// A request body is written in pieces of this size, so that its progress can be observed. The kernel buffers about
+    /// the same amount of unsent data.
     private static let pieceBytes: Int = 128 << 10
 
-    /// The client for one host. The library takes no resolver and no exceptions from its proxy, but a fixed address.
+    /// The HTTP client for one host. Each host needs its own, because AsyncHTTPClient accepts neither a custom resolver
+    /// nor exceptions from its proxy, but does accept a fixed address.
     private final class Route: Sendable {
         let client: HTTPClient
         let expiry: ContinuousClock.Instant = .now + .seconds(60)
 
+        /// Creates the client for the host of `request`, which connects directly or through the process's proxy.
         /// - Parameter tls: nil for a host without TLS.
         init(for request: HTTPClient.Request, _ options: HTTPClient.Configuration, tls: ClientTLS?) throws {
             var options: HTTPClient.Configuration = options
             let host = request.host.filter { !"[]".contains($0) }
             let port = request.port
-            // Now, since a connection that waited for the files would pass bytes without TLS to the HTTP decoder.
+            // The TLS files are loaded now, because a connection that had to wait for them would pass undecrypted bytes
+            // to the HTTP decoder.
             try tls?.ready(on: MultiThreadedEventLoopGroup.singleton.next()).wait()
-            // The library sends no request on a connection before this has succeeded.
+            // AsyncHTTPClient sends no request on a connection before this initializer has succeeded.
             options.http1_1ConnectionDebugInitializer = { HTTPTransport.prepare($0, to: host, tls: tls) }
             if tls != nil, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
                 options.proxy = .server(
@@ -56,7 +60,8 @@ package final class HTTPTransport: Sendable {
     private let tls: ClientTLS
     private let routes: Mutex<[String: Route]> = Mutex([:])
 
-    /// - Parameter usesTLS: without it, a machine needs no authorities.
+    /// Creates a transport that trusts the CAs that `environment` names, or else those of the system.
+    /// - Parameter usesTLS: whether any request will use TLS. If not, the machine needs no CA certificates.
     init(environment: [String: String], usesTLS: Bool) throws {
         var settings: TLSSettings = TLSSettings()
         settings.trustedCAFile = environment["AWS_CA_BUNDLE"] ?? ""
@@ -71,19 +76,21 @@ package final class HTTPTransport: Sendable {
             let reason: String = error.description.replacing(" (--\(settings.flags.authorities))", with: "")
             throw OperationError("AWS_CA_BUNDLE: cannot read certificates: \(reason)")
         }
-        // A redirection would take the credentials' token to another host.
+        // Redirects are not followed, because they would send the credentials' token to another host.
         var options: HTTPClient.Configuration = HTTPClient.Configuration(
             redirectConfiguration: .disallow, timeout: HTTPClient.Configuration.Timeout(connect: .seconds(10)))
         options.connectionPool.retryConnectionEstablishment = false
-        // AWS closes a connection after some 20 idle seconds. One of HTTP/2 would be kept although it is silent.
+        // AWS closes a connection after about 20 idle seconds. HTTP/2 is off, because a stalled HTTP/2 connection would
+        // be kept and used again.
         options.connectionPool.idleTimeout = .seconds(10)
         options.httpVersion = .http1Only
         self.options = options
     }
 
-    /// Prepares a connection that the library has opened, directly or through a proxy's tunnel.
+    /// Sets up a connection that AsyncHTTPClient has opened, directly or through a proxy's tunnel, and adds TLS to it.
     private static func prepare(_ channel: any Channel, to host: String, tls: ClientTLS?) -> EventLoopFuture<Void> {
-        // Otherwise the kernel takes megabytes at once, and a slow upload looks silent while it sends them.
+        // Without `TCP_NOTSENT_LOWAT` the kernel buffers megabytes at once, and a slow upload looks stalled while it
+        // sends them.
         let unsent: NIOBSDSocket.Option = NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)
         let tuned: EventLoopFuture<Void> =
             channel.setOption(.tcpOption(unsent), value: SocketOptionValue(pieceBytes)).recover { _ in }
@@ -97,8 +104,9 @@ package final class HTTPTransport: Sendable {
         }
     }
 
-    /// The library's own TLS accepts a certificate for the socket's address under any name, and takes no verifier. So
-    /// the library gets an `https` URL as `http`, and ``prepare(_:to:tls:)`` puts ``ClientTLS`` below its connections.
+    /// Rewrites an `https` request as `http`, so that ``prepare(_:to:tls:)`` can put ``ClientTLS`` below the
+    /// connection. AsyncHTTPClient's own TLS accepts a certificate for the socket's address under any host name, and
+    /// takes no custom verifier.
     private static func withoutTLS(_ request: HTTPClient.Request) throws -> HTTPClient.Request {
         let rest: Substring = request.url.absoluteString.dropFirst("https://".count)
         let authority: Substring = rest.prefix { !"/?#".contains($0) }
@@ -110,10 +118,11 @@ package final class HTTPTransport: Sendable {
             body: request.body)
     }
 
+    /// Sends one request, and returns the complete response.
     /// - Parameters:
-    ///   - silence: how long no byte may be sent or received.
-    ///   - limit: how long the whole request may take.
-    ///   - answerBytes: the most that the answer may have.
+    ///   - silence: the longest time in which no byte is sent or received.
+    ///   - limit: the timeout of the whole request.
+    ///   - answerBytes: the maximum size of the response's body.
     func send(
         _ method: HTTPMethod, _ url: String, headers: [String: String], body: [UInt8], silence: Duration,
         limit: Duration, answerBytes: Int
@@ -126,7 +135,7 @@ package final class HTTPTransport: Sendable {
             let origin: String = "\(request.scheme)://\(request.host):\(request.port)"
             let known: Route? = routes.withLock { $0[origin] }.flatMap { $0.expiry > .now ? $0 : nil }
             let route: Route = try known ?? Route(for: request, options, tls: request.useTLS ? tls : nil)
-            // After a failure the host is looked up again.
+            // After a failure without a response, the route is dropped, so that the host's name is resolved again.
             defer { withExtendedLifetime(route) { routes.withLock { $0[origin] = exchange.hasHead ? route : nil } } }
             exchange.noteProgress()
             let task: HTTPClient.Task<Void> = route.client.execute(
@@ -167,7 +176,7 @@ package final class HTTPTransport: Sendable {
     }
 }
 
-/// Collects an answer, and notes when bytes have last moved in either direction.
+/// Collects the response to one request, and records when bytes last moved in either direction.
 private final class Exchange: HTTPClientResponseDelegate {
     typealias Response = Void
 

@@ -1,20 +1,23 @@
-/// How long the client of S3 waits.
+/// The timeouts and retry periods of the S3 client. Pass a value to `S3Store` to change the defaults.
 package struct S3Patience: Sendable {
-    /// A request may take as much longer than `silence` as its bytes need at this rate.
+    /// The slowest accepted transfer rate. A request's timeout is `silence` plus the time that its bytes need at this
+    /// rate.
     static let leastBytesPerSecond: Int = 32 << 10
 
-    /// For a connection on which no byte moves. Each further attempt waits as much longer.
+    /// The timeout for a connection on which no byte moves. It grows by this amount with each of the first retries.
     package var silence: Duration = .seconds(15)
-    /// For a store that is busy, or stops answering: a failure would waste a restore or an upload.
+    /// How long a request is retried if the store is busy or has stopped answering. Giving up would waste a restore or
+    /// an upload.
     package var busy: Duration = .seconds(30)
-    /// For a store that has never answered, which is more likely mistyped than away.
+    /// How long a request is retried if the store has never answered, in which case its address is more likely mistyped
+    /// than the store down.
     package var unknown: Duration = .seconds(5)
-    /// For each request to a provider of credentials.
+    /// The timeout of each request to a provider of credentials.
     package var provider: Duration = .seconds(10)
-    /// A request that is still repeated after this time is reported.
+    /// A request that is still being retried after this time causes a warning.
     package var unreported: Duration = .seconds(5)
 
-    /// For one part of an upload, whose failure would waste all the parts before it.
+    /// How long one part of a multipart upload is retried. Giving up would waste all the parts before it.
     var part: Duration { busy * 120 }
 
     package init() {}

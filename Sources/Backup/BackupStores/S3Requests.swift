@@ -8,7 +8,7 @@ internal import NIOHTTP1
 internal import Platform
 internal import Synchronization
 
-/// What a store has refused.
+/// An error response from the S3 store.
 struct S3Refusal: StoreFailure, CustomStringConvertible {
     let status: UInt
     let code: String
@@ -25,7 +25,7 @@ struct S3Refusal: StoreFailure, CustomStringConvertible {
     ]
 }
 
-/// Signs and sends requests to a bucket. Each has a time limit, and is repeated after a failure that may pass.
+/// Signs and sends requests to an S3 bucket. Each request has a timeout, and is retried after a transient failure.
 final class S3Requests: Sendable {
     private struct Request {
         let method: HTTPMethod
@@ -36,20 +36,20 @@ final class S3Requests: Sendable {
         let expecting: Int
     }
 
-    /// What the store has corrected.
+    /// The values for signing requests that the store's error responses can correct: the region, and the clock's skew.
     private struct Corrections: Equatable {
         var region: String
         /// The milliseconds by which the store's clock is ahead.
         var skew: Int64 = 0
     }
 
-    /// A failed attempt that is worth another.
+    /// A failed attempt at a request that is worth retrying.
     private struct RetryableFailure {
-        /// What is thrown after the last attempt.
+        /// The error to throw if this was the last attempt.
         let error: any Error
-        /// Without the object's name, so that the log shows a lasting trouble once.
+        /// The message for the log. It leaves out the object's name, so that a persistent problem is logged only once.
         let reason: String
-        /// How long the request is repeated for it, beyond the least number of attempts.
+        /// How long the request is retried after this kind of failure, beyond the minimum number of attempts.
         let allowed: Duration
     }
 
@@ -58,10 +58,11 @@ final class S3Requests: Sendable {
         case failed(RetryableFailure)
     }
 
-    /// The most that an answer may have.
+    /// The maximum size of a response's body, in bytes.
     private static let answerBytes: Int = 16 << 20
     private static let leastAttempts: Int = 3
-    /// A range that breaks off with fewer bytes counts as a failure, so that a trickle does not go on for ever.
+    /// A ranged download that breaks off with fewer bytes than this counts as a failed attempt, so that a trickle of
+    /// data is not resumed forever.
     private static let leastResumedBytes: Int = 64 << 10
 
     let settings: S3Settings
@@ -89,10 +90,12 @@ final class S3Requests: Sendable {
         supply = CredentialSupply(settings.credentialSource, client: client, warn: warn)
     }
 
+    /// Sends a request, and retries it after transient failures.
     /// - Parameters:
-    ///   - key: empty for the bucket.
-    ///   - expecting: about the bytes of the answer.
-    /// - Returns: a whole answer, or the start of a range whose connection has failed. The caller asks for the rest.
+    ///   - key: the object's key, or empty for a request to the bucket.
+    ///   - expecting: the approximate size of the response in bytes, which extends the timeout.
+    /// - Returns: a complete response, or the start of a range whose connection has failed. The caller then asks for
+    ///   the rest.
     func send(
         _ method: HTTPMethod, _ key: String = "", query: [String: String] = [:], headers: [String: String] = [:],
         body: [UInt8] = [], expecting: Int = 0
@@ -116,8 +119,8 @@ final class S3Requests: Sendable {
         preconditionFailure("the last attempt returns or throws")
     }
 
-    /// Sends a part of an upload. It outlasts an outage, and a refusal that does not repeat itself, so that the upload
-    /// resumes at this part.
+    /// Sends one part of a multipart upload. The part is retried through an outage, and after an isolated rejection, so
+    /// that the upload need not start over.
     func sendPart(_ part: [UInt8], number: Int, of upload: String, to key: String) throws -> HTTPAnswer {
         let start: ContinuousClock.Instant = .now
         var refusals: Int = 0
@@ -134,7 +137,8 @@ final class S3Requests: Sendable {
         }
     }
 
-    /// Each attempt takes the credentials anew, so an upload in parts outlasts them.
+    /// Makes one attempt at a request. Each attempt uses the current credentials, so a multipart upload can outlast the
+    /// ones that it began with.
     private func attempt(_ request: Request, number: Int) throws -> Outcome {
         let credentials: S3Settings.Credentials
         do { credentials = try supply.current() } catch {
@@ -158,7 +162,7 @@ final class S3Requests: Sendable {
             return .answered(error.partial)
         }
         hasAnswered.store(true, ordering: .relaxed)
-        // The end of an upload in parts may fail behind its status.
+        // The request that completes a multipart upload can report an error in its body after a status of success.
         if answer.isSuccess, request.method != .POST || !XMLText(answer.body).closes("Error") {
             hasServed.store(true, ordering: .relaxed)
             supply.accepted(credentials)
@@ -176,7 +180,8 @@ final class S3Requests: Sendable {
         return .failed(RetryableFailure(error: refusal, reason: refusal.reason, allowed: allowed))
     }
 
-    /// - Parameter isKnown: whether the step that has failed has worked before.
+    /// Describes a failure to get credentials or a response.
+    /// - Parameter isKnown: whether the failed step has worked before, in which case it is retried for longer.
     private func retryableFailure(_ reason: String, isKnown: Bool) -> RetryableFailure {
         RetryableFailure(
             error: OperationError("\(settings.url): \(reason)"), reason: reason,
@@ -186,7 +191,8 @@ final class S3Requests: Sendable {
     private func limits(of request: Request, attempt: Int) -> (silence: Duration, whole: Duration) {
         let whole: Duration =
             timeouts.silence + .seconds((request.body.count + request.expecting) / S3Patience.leastBytesPerSecond)
-        // A store is silent while it joins parts. So is a proxy that has taken a whole body and passes it on slowly.
+        // The idle timeout does not apply while the other side may be working: a store sends nothing while it joins the
+        // parts of an upload, nor does a proxy that has received a whole body and forwards it slowly.
         let mayBeWorking: Bool = request.method == .POST || request.method == .PUT && attempt >= Self.leastAttempts
         return (mayBeWorking ? whole : min(whole, timeouts.silence * min(attempt, Self.leastAttempts)), whole)
     }
@@ -199,7 +205,7 @@ final class S3Requests: Sendable {
             request.key.isEmpty && !base.isEmpty ? base : base + "/" + S3Signature.escape(request.key, keeping: "/")
         var headers: [String: String] = request.headers
         headers["host"] = host
-        // A bucket with Object Lock demands it.
+        // A bucket with Object Lock requires the header `Content-MD5` on uploads.
         if request.method == .PUT {
             headers["content-md5"] = Data(Insecure.MD5.hash(data: request.body)).base64EncodedString()
         }
@@ -223,8 +229,9 @@ final class S3Requests: Sendable {
             reason: "the store answers \(summary)")
     }
 
-    /// A signature is refused if its time or its region is wrong, and the answer has the right ones.
-    /// - Returns: what the next attempt will use, which another thread may have learnt.
+    /// Takes the region and the time from an error response. The store rejects a signature with a wrong time or region,
+    /// and its response has the right ones.
+    /// - Returns: the values for the next attempt, which another thread may also have updated.
     private func learn(from answer: HTTPAnswer) -> Corrections {
         learnt.withLock { learnt in
             if let region = answer.headers.first(name: "x-amz-bucket-region") ?? XMLText(answer.body)["Region"],

@@ -1,7 +1,8 @@
 internal import Base
 internal import MartletOperations
 
-/// A place in a bucket, and how to reach it, as AWS's variables say. Making the settings sends nothing.
+/// A bucket and prefix in S3, and how to reach them, as configured by AWS's environment variables. Creating the
+/// settings sends no request.
 package struct S3Settings: Sendable {
     package struct Credentials: Sendable, Equatable {
         package let keyID: String
@@ -18,15 +19,16 @@ package struct S3Settings: Sendable {
     package static let scheme: String = "s3://"
 
     let bucket: String
-    /// Empty, or with a slash at its end.
+    /// The prefix of all object keys. It is empty, or ends with a slash.
     let prefix: String
     let region: String
     package let credentialSource: any CredentialSource
-    /// What asks for server-side encryption. S3 takes these headers where an object begins, and refuses them elsewhere.
+    /// The headers that ask for server-side encryption. S3 accepts them on the request that creates an object, and
+    /// rejects them on other requests.
     let encryptionHeaders: [String: String]
-    /// The variables that say which authorities are trusted.
+    /// The environment variables that say which certificate authorities are trusted.
     let trust: [String: String]
-    /// Nil for AWS.
+    /// The endpoint of an S3-compatible store, or nil for AWS itself.
     private let endpoint: HTTPEndpoint?
 
     var url: String { Self.scheme + bucket + (prefix.isEmpty ? "" : "/" + prefix.dropLast()) }
@@ -53,7 +55,8 @@ package struct S3Settings: Sendable {
         !text.isEmpty && text.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || marks.contains($0)) }
     }
 
-    /// Of the bucket. AWS has it in the host's name, unless its dots would not fit the certificate.
+    /// Returns the bucket's address. At AWS the bucket's name is part of the host name, unless it does not fit there,
+    /// as when its dots would not match the TLS certificate.
     func address(in region: String) -> (scheme: String, host: String, path: String) {
         if let endpoint { return (endpoint.scheme, endpoint.host, "\(endpoint.path)/\(bucket)") }
         let host: String = HTTPEndpoint(service: "s3", region: region).host

@@ -1,11 +1,11 @@
 internal import Base
 internal import Crypto
 
-/// AWS's Signature Version 4, for requests that carry it in a header.
+/// Signs S3 requests with AWS's Signature Version 4, in the form that puts the signature into a header.
 package struct S3Signature {
     package let credentials: S3Settings.Credentials
     package let region: String
-    /// Milliseconds since 1970.
+    /// The time of the request, in milliseconds since 1970.
     package let time: Int64
 
     package init(_ credentials: S3Settings.Credentials, region: String, time: Int64) {
@@ -14,7 +14,8 @@ package struct S3Signature {
         self.time = time
     }
 
-    /// Every byte but the unreserved ones of RFC 3986 and those of `kept`, in upper case.
+    /// Percent-encodes every byte except the unreserved characters of RFC 3986 and those in `kept`. The hexadecimal
+    /// digits are in upper case.
     package static func escape(_ text: String, keeping kept: String = "") -> String {
         text.utf8.map { byte in
             let letter: String = String(Unicode.Scalar(byte))
@@ -22,15 +23,16 @@ package struct S3Signature {
         }.joined()
     }
 
-    /// In the form that is signed, and sent.
+    /// Returns the canonical query string, which is both signed and sent.
     package static func text(of query: [String: String]) -> String {
         query.map { (escape($0), escape($1)) }.sorted(by: <).map { "\($0)=\($1)" }.joined(separator: "&")
     }
 
+    /// Signs one request.
     /// - Parameters:
-    ///   - path: escaped.
-    ///   - headers: with `host`, and names in lower case.
-    /// - Returns: these headers, and those that prove them and the body.
+    ///   - path: the percent-encoded path.
+    ///   - headers: the request's headers, including `host`, with names in lower case.
+    /// - Returns: `headers`, together with the headers that authenticate them and the body.
     package func sign(_ method: String, _ path: String, query: String, headers: [String: String], body: [UInt8])
         -> [String: String]
     {

@@ -5,13 +5,15 @@ package import MartletStreams
 internal import NIOHTTP1
 package import Platform
 
-/// The files of a backup in a bucket of S3, or of a store with its API.
+/// A `FileStore` that keeps a backup's files in a bucket of S3, or of a store with the same API.
 package final class S3Store: FileStore {
-    /// S3 wants parts of at least 5 MiB. Some stores want all but the last to be equal.
+    /// The usual size of a part in a multipart upload. S3 requires at least 5 MiB, and some stores require all parts
+    /// but the last to have the same size.
     private static let partBytes: Int = 8 << 20
-    /// Some stores take only 1,000 parts, and encryption adds a little to the size that is known beforehand.
+    /// The number of parts that a large upload is planned to have. Some stores accept only 1,000 parts, and encryption
+    /// adds a little to the size that is known beforehand.
     private static let plannedParts: Int64 = 950
-    /// All paths of a backup begin so.
+    /// The prefix that all paths of a backup begin with.
     private static let stem: String = "history-"
 
     private let requests: S3Requests
@@ -19,9 +21,10 @@ package final class S3Store: FileStore {
     package var name: String { requests.settings.url }
     private var prefix: String { requests.settings.prefix }
 
+    /// Creates the store without sending a request.
     /// - Parameters:
-    ///   - clock: for signatures and the life of credentials; nil for the system's.
-    ///   - warn: gets the troubles that the store goes on to overcome, from any thread.
+    ///   - clock: the clock for signatures and for the lifetime of credentials, or nil for the system's clock.
+    ///   - warn: gets a message, from any thread, about each problem that is being retried.
     package init(
         _ settings: S3Settings, patience: S3Patience = S3Patience(), clock: (any Platform.Clock)? = nil,
         warn: @escaping @Sendable (String) -> Void = { _ in }
@@ -43,7 +46,7 @@ package final class S3Store: FileStore {
                 guard let size = object["Size"].flatMap({ Int64($0) }) else {
                     throw OperationError("\(name): the store's listing lacks sizes")
                 }
-                // No file of a backup is empty, so such an object is as good as missing.
+                // No file of a backup is empty, so an empty object counts as missing.
                 if size > 0 { sizes[String(decoding: key.dropFirst(prefix.utf8.count), as: UTF8.self)] = size }
             }
             guard page["IsTruncated"] == "true" else { return sizes }
@@ -83,7 +86,7 @@ package final class S3Store: FileStore {
         }
     }
 
-    /// The size of the parts in which a file of about `size` bytes is uploaded.
+    /// Returns the size of the parts in which a file of about `size` bytes is uploaded.
     package static func partBytes(for size: Int64) -> Int { max(partBytes, Int(size / plannedParts)) }
 
     private func send(_ input: BufferedSource, inPartsOf count: Int, to key: String, upload: String) throws {
@@ -91,7 +94,7 @@ package final class S3Store: FileStore {
         while case let part = try input.take(count), !part.isEmpty {
             let number: Int = parts.count + 1
             let answer: HTTPAnswer = try requests.sendPart(part, number: number, of: upload, to: key)
-            // The tag is only handed back: with keys of KMS it is not the MD5 of the part.
+            // The ETag is passed back to the store unchecked, because with KMS keys it is not the MD5 of the part.
             guard let tag = answer.headers.first(name: "etag") else {
                 throw OperationError("\(name): a part has no ETag")
             }
@@ -107,8 +110,8 @@ package final class S3Store: FileStore {
     }
 }
 
-/// Reads an object in ranges, so that memory and each wait are bounded, and a failure repeats little. A range
-/// that comes short is continued where it ends.
+/// Downloads an object in ranges, so that memory and each wait are bounded, and little is downloaded again after a
+/// failure. If a range is cut short, the next request continues where it ended.
 private final class S3Object: ByteSource {
     private let key: String
     private let shown: String
@@ -124,7 +127,7 @@ private final class S3Object: ByteSource {
 
     func next() throws -> [UInt8] {
         guard offset < size else { return [] }
-        // Many readers want only a header.
+        // The first range is small, because many readers want only the file's header.
         let count: Int = offset == 0 ? 128 << 10 : 8 << 20
         let answer: HTTPAnswer
         do {

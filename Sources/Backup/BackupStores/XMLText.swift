@@ -1,5 +1,5 @@
-/// The little of XML that S3's answers use: elements without attributes, and text. Foundation's parser would bring
-/// libxml2 and the locales.
+/// A minimal XML parser for S3's responses, which need only text and elements without attributes. Foundation's parser
+/// would add libxml2 and the locale data to the binary.
 package struct XMLText {
     private static let entities: [String: String] = ["amp": "&", "lt": "<", "gt": ">", "quot": "\"", "apos": "'"]
 
@@ -9,10 +9,10 @@ package struct XMLText {
 
     private init(slice: ArraySlice<UInt8>) { bytes = slice }
 
-    /// Whether the element has its end, which shows that the answer is whole.
+    /// Whether the closing tag of the element `name` is present, which shows that the response is complete.
     package func closes(_ name: String) -> Bool { bytes.firstRange(of: Array("</\(name)>".utf8)) != nil }
 
-    /// At any depth.
+    /// Returns the content of each element with this name, at any depth.
     package func elements(_ name: String) -> [XMLText] {
         let opening = Array("<\(name)>".utf8)
         let closing = Array("</\(name)>".utf8)

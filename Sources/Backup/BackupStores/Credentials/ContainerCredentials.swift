@@ -4,10 +4,11 @@ internal import MartletOperations
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Credentials from the agent of ECS, or of EKS Pod Identity.
+/// Fetches S3 credentials from the container agent of ECS or of EKS Pod Identity.
 struct ContainerCredentials: CredentialSource {
     private static let ecsHost: String = "169.254.170.2"
-    /// With loopback, the only hosts that get a token and give credentials without TLS, as in AWS's SDKs.
+    /// The agents' hosts. As in AWS's SDKs, only these and loopback addresses may receive the token and return
+    /// credentials without TLS.
     private static let agentHosts: [String] = [ecsHost, "169.254.170.23", "[fd00:ec2::23]", "localhost", "[::1]"]
 
     private let address: String
@@ -17,11 +18,11 @@ struct ContainerCredentials: CredentialSource {
     var name: String { "the container's agent" }
     var url: String? { address }
 
-    /// Nil if the variables name no agent.
+    /// Reads the agent's address and token from environment variables. Returns nil if the variables name no agent.
     init?(_ variables: [String: String]) throws {
         if let path = variables["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"] {
             address = "http://\(Self.ecsHost)\(path)"
-            // Anything else would continue the host's name.
+            // The path must begin with a slash, because anything else would become part of the host's name.
             guard path.hasPrefix("/"), HTTPEndpoint.split(address) != nil else {
                 throw OperationError("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI must be such as /v2/credentials/ID")
             }

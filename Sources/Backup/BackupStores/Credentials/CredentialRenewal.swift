@@ -1,26 +1,30 @@
 package import Platform
 
-/// Decides when a provider is asked for credentials, and whether a request waits for its answer. Pure.
+/// A pure state machine that decides when to ask a provider for new credentials, and whether a request waits for the
+/// answer. `CredentialSupply` drives it. Invariants:
 ///
-/// 1. At most one attempt runs, and at most one begins in a second.
+/// 1. At most one attempt is in flight, and at most one begins per second.
 /// 2. No request waits while the credentials are fresh: neither expired nor rejected by the store.
-/// 3. Only newer credentials replace older ones. The store alone decides whether they still count: a clock may be
+/// 3. Only newer credentials replace older ones. The store alone decides whether they are still valid: a clock may be
 ///    wrong, and AWS extends the life of an instance's credentials while it cannot issue new ones.
 package struct CredentialRenewal: Sendable {
-    /// The time from one attempt's start to the next doubles within this range, until one brings fresh credentials.
+    /// The backoff: the time from one attempt's start to the next doubles within this range, until an attempt brings
+    /// fresh credentials.
     private static let pauses: ClosedRange<Duration> = .seconds(1)...(.seconds(30))
-    /// Credentials are renewed after half their life, or after this time. That bounds the harm of a wrong expiration.
+    /// Credentials are renewed after half their lifetime, or after this time if that is sooner. This limit bounds the
+    /// harm of a wrong expiration time.
     private static let longestUse: Duration = .seconds(3600)
 
     package private(set) var grant: CredentialGrant?
-    /// Why the last attempt has failed; nil if it has not.
+    /// The reason why the last attempt failed, or nil if it did not.
     package private(set) var failure: String?
     private var expiry: Instant = Instant(nanoseconds: 0)
     private var isRejected: Bool = false
-    /// When the running attempt has begun.
+    /// The start of the attempt that is in flight, or nil if there is none.
     private var running: Instant?
     private var due: Instant = Instant(nanoseconds: 0)
-    /// The end of the pause behind the last attempt. A rejection brings the next one forward to here.
+    /// The end of the backoff after the last attempt. If the store rejects the credentials, the next attempt is moved
+    /// forward to this instant.
     private var earliest: Instant = Instant(nanoseconds: 0)
     private var pause: Duration = Self.pauses.lowerBound
 
@@ -28,12 +32,14 @@ package struct CredentialRenewal: Sendable {
 
     package func isFresh(at now: Instant) -> Bool { grant != nil && !isRejected && now < expiry }
 
-    /// Once the provider has failed, credentials that may still count are better than a wait for each attempt.
+    /// Whether a request must wait for the attempt in flight. Once the provider has failed, requests use the old
+    /// credentials, which may still be valid, instead of waiting for each attempt.
     package func mustWait(at now: Instant) -> Bool {
         running != nil && (grant == nil || !isFresh(at: now) && failure == nil)
     }
 
-    /// - Returns: whether the caller is to make an attempt, and to report its end.
+    /// Begins an attempt if one is due. If this returns true, the caller must ask the provider, and then call
+    /// `received` or `failed`.
     package mutating func begin(at now: Instant) -> Bool {
         guard running == nil, now >= due else { return false }
         running = now
@@ -41,7 +47,7 @@ package struct CredentialRenewal: Sendable {
     }
 
     package mutating func received(_ new: CredentialGrant, at now: Instant) {
-        // The provider has read its clock some time after the attempt's start.
+        // The lifetime counts from the attempt's start, which is safe because the provider read its clock after that.
         expiry = (running ?? now) + new.lifetime
         isRejected = isRejected && new.credentials == grant?.credentials
         grant = new
@@ -56,7 +62,7 @@ package struct CredentialRenewal: Sendable {
         endAttempt(at: now)
     }
 
-    /// The store takes these credentials for expired or unknown.
+    /// Records that the store has rejected these credentials as expired or unknown.
     package mutating func rejected(_ credentials: S3Settings.Credentials) {
         // A request that was signed before the last renewal may be answered after it.
         guard credentials == grant?.credentials else { return }
@@ -64,7 +70,8 @@ package struct CredentialRenewal: Sendable {
         due = earliest
     }
 
-    /// The store has served a request with these credentials. It may not know new ones in their first seconds.
+    /// Records that the store has served a request with these credentials. This clears an earlier rejection, since the
+    /// store may not know new credentials in their first seconds.
     package mutating func accepted(_ credentials: S3Settings.Credentials) {
         if credentials == grant?.credentials { isRejected = false }
     }

@@ -1,27 +1,30 @@
 internal import MartletOperations
 
-/// Where credentials come from. Making a source sends nothing.
+/// A place that S3 credentials come from, such as the environment or AWS's STS. Creating a source sends no request;
+/// `fetch` does.
 package protocol CredentialSource: Sendable {
-    /// For messages; it holds no secret.
+    /// A description of the source for messages. It contains no secret.
     var name: String { get }
-    /// The provider that is asked; nil for stored keys, which are read again for each request.
+    /// The URL of the provider that issues the credentials. It is nil for stored keys, which are read again for each
+    /// request.
     var url: String? { get }
-    /// Makes one attempt, and blocks meanwhile.
+    /// Makes one blocking attempt to get credentials.
     func fetch(with client: ProviderClient) throws -> CredentialGrant
 }
 
-/// Credentials, and when they expire.
+/// The credentials that a source has returned, and when they expire.
 package struct CredentialGrant: Sendable {
-    /// No credentials of AWS last longer.
+    /// The longest lifetime that any AWS credentials have.
     private static let longestMilliseconds: Int64 = 36 * 3_600_000
 
     package let credentials: S3Settings.Credentials
-    /// Milliseconds since 1970 by the provider's clock; nil if it names no end.
+    /// The expiration time in milliseconds since 1970 by the provider's clock, or nil if the provider names none.
     let expiration: Int64?
-    /// What is left of their life; zero if they have expired.
+    /// The remaining lifetime when the credentials were received, or zero if they had expired.
     let lifetime: Duration
 
-    /// - Parameter now: the provider's time, so that the error of this machine's clock does not count.
+    /// Computes the remaining lifetime of credentials from their expiration time.
+    /// - Parameter now: the provider's time, so that an error of this machine's clock has no effect.
     package init(_ credentials: S3Settings.Credentials, expiration: Int64? = nil, now: Int64 = 0) {
         self.credentials = credentials
         self.expiration = expiration
@@ -30,8 +33,9 @@ package struct CredentialGrant: Sendable {
 }
 
 extension S3Settings {
-    /// The first source that the variables set up. The order is that of AWS's SDKs, but for the file: it stands before
-    /// a web identity, which EKS injects into pods, so that a backup that has been using a file keeps its identity.
+    /// Returns the first source of credentials that the environment variables configure. The order is that of AWS's
+    /// SDKs, except that the credentials file comes before a web identity. EKS injects a web identity into pods, and a
+    /// backup that has been using a file must keep its identity.
     static func credentialSource(in variables: [String: String], region: String) throws -> any CredentialSource {
         let allowsInstanceRole: Bool = try InstanceRole.isAllowed(by: variables)
         let stored: StoredKeys = StoredKeys(variables)

@@ -4,15 +4,15 @@ internal import MartletOperations
 internal import Platform
 internal import Synchronization
 
-/// Gives each request its credentials. It carries out what a `CredentialRenewal` decides, on a thread of its own, so
-/// that a provider that hangs holds up no request. Several threads may call it.
+/// Provides the credentials for each S3 request, and renews them when `CredentialRenewal` says so. Renewals run on a
+/// separate thread, so that a provider that hangs blocks no request. This class is thread-safe.
 final class CredentialSupply: Sendable {
     /// The codes with which a store says that credentials have expired, or are unknown to it.
     private static let rejections: Set<String> = [
         "ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "InvalidToken", "InvalidTokenId",
         "InvalidAccessKeyId",
     ]
-    /// An attempt has at most three requests, and reads a file.
+    /// The maximum number of blocking steps in one attempt to get credentials: three requests, and the read of a file.
     private static let stepsOfAttempt: Int = 4
 
     private let source: any CredentialSource
@@ -28,7 +28,9 @@ final class CredentialSupply: Sendable {
         self.warn = warn
     }
 
-    /// - Throws: if a provider has not given any yet, or the file has no keys, as while a job rewrites it.
+    /// Returns the credentials for the next request, and starts a renewal if one is due.
+    /// - Throws: if the provider has not issued any credentials yet, or if the credentials file has no keys, as while a
+    ///   job rewrites it.
     func current() throws -> S3Settings.Credentials {
         guard source.url != nil else { return try source.fetch(with: client).credentials }
         let mustWait: Bool = renewal.withLock { renewal in
@@ -46,7 +48,8 @@ final class CredentialSupply: Sendable {
 
     func accepted(_ credentials: S3Settings.Credentials) { renewal.withLock { $0.accepted(credentials) } }
 
-    /// - Returns: the failure, if the store has refused the request for credentials that may yet be replaced.
+    /// Records that the store has refused a request. Returns the message for the failure if a retry with newer
+    /// credentials may succeed, and otherwise nil.
     func refused(_ credentials: S3Settings.Credentials, with refusal: S3Refusal) -> String? {
         let isRejection: Bool = Self.rejections.contains(refusal.code)
         guard source.url != nil else {
@@ -54,7 +57,8 @@ final class CredentialSupply: Sendable {
             return refusal.reason
         }
         return renewal.withLock { renewal in
-            // Some stores deny expired credentials like any other access, which must not pass for a damaged file.
+            // Some stores deny expired credentials like any other access. That denial must not be mistaken for a
+            // damaged file.
             let isOverdue: Bool = renewal.failure != nil && !renewal.isFresh(at: client.clock.now())
             let isOutdated: Bool = renewal.grant?.credentials != credentials
             guard isRejection || [401, 403].contains(refusal.status) && (isOverdue || isOutdated) else { return nil }
@@ -73,7 +77,7 @@ final class CredentialSupply: Sendable {
                 renewal.failed("\(error)", at: client.clock.now())
                 return renewal.grant
             }
-            // Without credentials, the requests fail with this reason.
+            // If there are no earlier credentials, no warning is needed: the requests themselves fail with this error.
             guard let held else { return }
             let end: String = held.expiration.map { "; their expiration is \(RFC3339.text(milliseconds: $0))" } ?? ""
             warn("cannot renew the credentials from \(source.name): \(error)\(end); trying again")

@@ -2,10 +2,12 @@ internal import Base
 internal import MartletOperations
 internal import NIOHTTP1
 
-/// The role of an instance of EC2, from version 2 of its metadata service (IMDS). Version 1 is never tried.
+/// Fetches the credentials of an EC2 instance's role from version 2 of the instance metadata service (IMDS). Version 1
+/// is never tried.
 struct InstanceRole: CredentialSource {
-    /// AWS's SDKs ask the service whenever they find no other credentials. A pod whose own are missing would then
-    /// write as its node, and outside AWS anybody may answer at that address.
+    /// The environment variable that permits the use of the instance's role. AWS's SDKs ask the metadata service
+    /// whenever they find no other credentials. A pod whose own credentials are missing would then write as its node,
+    /// and outside AWS any host may answer at that address.
     static let setting: String = "MARTLET_S3_INSTANCE_ROLE"
 
     private let address: String

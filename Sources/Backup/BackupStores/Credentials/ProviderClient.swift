@@ -4,23 +4,24 @@ internal import MartletStreams
 internal import NIOHTTP1
 internal import Platform
 
-/// What the sources of expiring credentials share: requests to a provider, its tokens and its answers. No error quotes
-/// a token, or the body of an answer that may hold credentials.
+/// The HTTP client that the sources of expiring credentials share. It sends requests to a provider, reads token files,
+/// and parses the responses. Its errors never quote a token, or a response body that may hold credentials.
 package struct ProviderClient: Sendable {
-    /// The most that a token's file or an answer may have.
+    /// The maximum size of a token file or of a response, in bytes.
     private static let byteLimit: Int = 64 << 10
 
     let transport: HTTPTransport
     let clock: any Platform.Clock
-    /// For each request.
+    /// The timeout of each request.
     let limit: Duration
 
+    /// Sends one request to a provider.
     /// - Parameter secret: the token that the request carries.
-    /// - Returns: an answer with the status 200.
+    /// - Returns: the response, whose status is always 200.
     func send(
         _ method: HTTPMethod, _ url: String, headers: [String: String], body: String = "", secret: String?
     ) throws -> HTTPAnswer {
-        // A path or a query may hold a secret, too.
+        // Errors name only the host, because the URL's path or query may hold a secret too.
         let host: String = HTTPEndpoint.split(url)?.origin.host ?? "the provider"
         let answer: HTTPAnswer
         do {
@@ -36,7 +37,8 @@ package struct ProviderClient: Sendable {
         return answer
     }
 
-    /// STS complains in XML, ECS and IMDS in JSON, the agent of EKS Pod Identity in plain text.
+    /// Extracts the error message from a response. STS sends errors as XML, ECS and IMDS as JSON, and the agent of EKS
+    /// Pod Identity as plain text.
     private static func complaint(in answer: HTTPAnswer) -> String {
         let text: String = String(decoding: answer.body, as: UTF8.self)
         guard text.contains(where: { $0 == "{" || $0 == "<" }) else { return text }
@@ -46,7 +48,7 @@ package struct ProviderClient: Sendable {
             .joined(separator: " ")
     }
 
-    /// The credentials in the JSON of a container's agent, or of IMDS.
+    /// Parses the credentials in a JSON response from a container's agent or from IMDS.
     func grant(inJSON answer: HTTPAnswer, secret: String?) throws -> CredentialGrant {
         let json: JSON? = try? JSON.parse(answer.body)
         if let code = json?["Code"]?.string, code != "Success" {
@@ -74,7 +76,8 @@ package struct ProviderClient: Sendable {
         return CredentialGrant(credentials, expiration: expiration, now: answer.date ?? clock.unixMilliseconds())
     }
 
-    /// The kubelet replaces a token's file before the token expires, so each attempt reads it again.
+    /// Reads a token from a file. Each attempt calls this again, because the kubelet replaces the file before the token
+    /// expires.
     static func token(inFile path: String) throws -> String {
         let bytes: [UInt8]
         do { bytes = try BufferedSource(FileSource(path)).take(byteLimit + 1) } catch {

@@ -3,7 +3,8 @@ internal import FoundationEssentials
 internal import MartletOperations
 internal import MartletPlatformLinux
 
-/// Keys in the environment, or else in the shared file of credentials, which a job may replace.
+/// Reads static access keys from the environment, or else from AWS's shared credentials file, which another job may
+/// replace at any time.
 struct StoredKeys: CredentialSource {
     private let variables: [String: String]
 
@@ -19,7 +20,8 @@ struct StoredKeys: CredentialSource {
 
     init(_ variables: [String: String]) { self.variables = variables }
 
-    /// A named profile counts even if it has no keys: another source would give another identity than was asked for.
+    /// Whether stored keys are configured. A named profile counts even if it has no keys, because falling back to
+    /// another source would give a different identity than the user asked for.
     func isSetUp() throws -> Bool { try profile != "default" || values()["AWS_ACCESS_KEY_ID"] != nil }
 
     func fetch(with client: ProviderClient) throws -> CredentialGrant { CredentialGrant(try read()) }
@@ -29,13 +31,14 @@ struct StoredKeys: CredentialSource {
         guard let keyID = values["AWS_ACCESS_KEY_ID"], let secret = values["AWS_SECRET_ACCESS_KEY"] else {
             throw OperationError("no AWS_ACCESS_KEY_ID with AWS_SECRET_ACCESS_KEY in \(name)")
         }
-        // The line feed of a mounted secret would spoil a header.
+        // Whitespace is trimmed, because the trailing line feed of a mounted secret would make an HTTP header invalid.
         return S3Settings.Credentials(
             keyID: keyID.trimmingWhitespace, secret: secret.trimmingWhitespace,
             token: values["AWS_SESSION_TOKEN"]?.trimmingWhitespace)
     }
 
-    /// The variables, or the profile's section with its names in upper case.
+    /// Returns the environment variables if they have a key ID, and otherwise the profile's section of the credentials
+    /// file, with its names in upper case.
     private func values() throws -> [String: String] {
         guard !isInEnvironment else { return variables }
         guard FileManager.default.fileExists(atPath: path) else { return [:] }

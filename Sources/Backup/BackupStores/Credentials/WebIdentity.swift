@@ -1,7 +1,8 @@
 internal import MartletOperations
 internal import NIOHTTP1
 
-/// A role that STS gives for a token of OpenID Connect, as with IAM roles for service accounts (IRSA).
+/// Fetches a role's credentials from AWS's STS in exchange for an OpenID Connect token, as with IAM roles for service
+/// accounts (IRSA).
 struct WebIdentity: CredentialSource {
     private let tokenFile: String
     private let role: String
@@ -11,7 +12,7 @@ struct WebIdentity: CredentialSource {
     var name: String { "the web identity for \(role)" }
     var url: String? { address }
 
-    /// Nil if the variables name no token.
+    /// Reads the role and the token's path from environment variables. Returns nil if the variables name no token file.
     init?(_ variables: [String: String], region: String) throws {
         guard let tokenFile = variables["AWS_WEB_IDENTITY_TOKEN_FILE"] else { return nil }
         guard let role = variables["AWS_ROLE_ARN"], ProviderClient.fitsHeader(role) else {
@@ -32,7 +33,7 @@ struct WebIdentity: CredentialSource {
             "Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": role,
             "RoleSessionName": session, "WebIdentityToken": token,
         ]
-        // The token is the proof: this request has no signature.
+        // This request is not signed, because the token authenticates it.
         let answer: HTTPAnswer = try client.send(
             .POST, address, headers: ["content-type": "application/x-www-form-urlencoded; charset=utf-8"],
             body: S3Signature.text(of: form), secret: token)

@@ -2,7 +2,8 @@ internal import Base
 internal import Crypto
 internal import FoundationEssentials
 
-/// The lines before the payload of an age file: its key, wrapped for each recipient. Format: c2sp.org/age.
+/// Encodes and decodes the header of a file that is encrypted with age. The header holds the file's key, wrapped for
+/// each recipient. Format: c2sp.org/age.
 enum AgeHeader {
     private static let version: String = "age-encryption.org/v1"
     private static let type: String = "X25519"
@@ -25,7 +26,7 @@ enum AgeHeader {
         return "-> \(type) \(text(share))\n\(text(body))\n"
     }
 
-    /// Reads the header.
+    /// Reads the header from `input`, and verifies its authentication code.
     /// - Returns: the file's key.
     static func decode(_ input: BufferedSource, with identities: [AgeIdentity]) throws -> SymmetricKey {
         var read: [UInt8] = []
@@ -54,7 +55,7 @@ enum AgeHeader {
         guard next.hasPrefix("--- ") else { throw malformed }
         let code: [UInt8] = try bytes(String(next.dropFirst(4)))
         guard let key else { throw MalformedBytes("it is encrypted for another key, or its header is damaged") }
-        // All up to the three dashes.
+        // The authentication code covers the header up to and including the three dashes of its last line.
         let covered: ArraySlice<UInt8> = read.dropLast(next.count - 2)
         guard
             HMAC<SHA256>.isValidAuthenticationCode(
@@ -91,14 +92,15 @@ enum AgeHeader {
         Array(try ChaChaPoly.seal(bytes, using: key, nonce: .init(data: nonce)).combined.dropFirst(nonce.count))
     }
 
-    /// Nil for another key or changed bytes.
+    /// Decrypts and authenticates `sealed`. Returns nil if the key is wrong or the bytes have been changed.
     static func open(_ sealed: [UInt8], _ key: SymmetricKey, nonce: [UInt8]) -> [UInt8]? {
         try? Array(ChaChaPoly.open(.init(combined: nonce + sealed), using: key))
     }
 
     private static func text(_ bytes: [UInt8]) -> String { Data(bytes).base64EncodedString().filter { $0 != "=" } }
 
-    /// Shares, wrapped keys and the code all have 32 bytes, in their one canonical form.
+    /// Decodes 32 bytes of unpadded Base64, and accepts only their canonical encoding. Ephemeral shares, wrapped keys
+    /// and the authentication code all have that size.
     private static func bytes(_ word: String) throws -> [UInt8] {
         guard let data = Data(base64Encoded: word + "="), data.count == 32, text(Array(data)) == word else {
             throw malformed

@@ -1,13 +1,13 @@
 internal import Base
 internal import Crypto
 
-/// A public key of age (c2sp.org/age), of the type X25519.
+/// An X25519 public key of the encryption tool age (c2sp.org/age), for which files can be encrypted.
 package struct AgeRecipient: Sendable {
     let bytes: [UInt8]
 
     package var fingerprint: String { Hexadecimal.text(bytes) }
 
-    /// Errors do not repeat the text, which may be a private key.
+    /// Parses a recipient such as `age1…`. Errors do not quote the text, which may be a private key.
     package init(_ text: String) throws {
         guard !text.uppercased().contains(AgeIdentity.prefix) else {
             throw MalformedBytes("that is a private key; `age-keygen -y` prints its recipient")
@@ -16,20 +16,20 @@ package struct AgeRecipient: Sendable {
             throw MalformedBytes("a recipient is `age1` and 58 more characters; other types of keys are not supported")
         }
         self.bytes = bytes
-        // A point of low order gives no secret.
+        // A trial encryption rejects a curve point of low order, which would give no shared secret.
         guard (try? AgeHeader.stanza(SymmetricKey(size: .bits128), for: self)) != nil else {
             throw MalformedBytes("the recipient is no usable key")
         }
     }
 }
 
-/// A private key of age, of the type X25519.
+/// An X25519 private key of the encryption tool age, which decrypts files.
 package struct AgeIdentity: Sendable {
     fileprivate static let prefix: String = "AGE-SECRET-KEY-"
 
     let bytes: [UInt8]
 
-    /// Those of a file that `age-keygen` has written.
+    /// Parses the private keys in a file that `age-keygen` has written.
     package static func all(in text: [UInt8]) throws -> [AgeIdentity] {
         var found: [AgeIdentity] = []
         let lines: [Substring] = String(decoding: text, as: UTF8.self)
@@ -49,7 +49,7 @@ package struct AgeIdentity: Sendable {
     }
 }
 
-/// BIP 173, without its limit on the length.
+/// Decodes Bech32 (BIP 173), the text encoding of age's keys, without the standard's limit on the length.
 private enum Bech32 {
     private static let alphabet: [UInt8] = Array("qpzry9x8gf2tvdw0s3jn54khce6mua7l".utf8)
     private static let generators: [UInt32] = [0x3B6A_57B2, 0x2650_8E6D, 0x1EA1_19FA, 0x3D42_33DD, 0x2A14_62B3]

@@ -1,7 +1,8 @@
 internal import Base
 internal import Crypto
 
-/// The payload of an age file: chunks that each prove their place, and whether they are the last.
+/// Splits the payload of an age file into chunks. Each chunk's nonce authenticates its position, and whether it is the
+/// last chunk.
 private struct AgePayload {
     static let chunkBytes: Int = 64 << 10
     static let tagBytes: Int = 16
@@ -13,7 +14,7 @@ private struct AgePayload {
 
     init(_ fileKey: SymmetricKey, salt: [UInt8]) { key = AgeHeader.derive(fileKey, salt: salt, "payload") }
 
-    /// The next chunk of `input`, and its nonce.
+    /// Reads the next chunk of `input`, and returns it with its nonce.
     mutating func next(_ count: Int, of input: BufferedSource) throws -> (bytes: [UInt8], nonce: [UInt8]) {
         let bytes: [UInt8] = try input.take(count)
         hasEnded = try input.peek(1).isEmpty
@@ -22,7 +23,7 @@ private struct AgePayload {
     }
 }
 
-/// Another source's bytes as an age file.
+/// A source that encrypts another source's bytes into an age file as they are read.
 package final class AgeEncryption: ByteSource {
     private let input: BufferedSource
     private var header: [UInt8]?
@@ -32,13 +33,13 @@ package final class AgeEncryption: ByteSource {
         precondition(!recipients.isEmpty, "nobody could read it")
         input = BufferedSource(source)
         let key: SymmetricKey = SymmetricKey(size: .bits128)
-        // The system's generator is a cryptographic one.
+        // Swift's default random number generator is cryptographically secure, so it can supply the salt.
         let salt: [UInt8] = (0..<AgePayload.saltBytes).map { _ in .random(in: 0 ... .max) }
         header = try AgeHeader.encode(key, for: recipients) + salt
         payload = AgePayload(key, salt: salt)
     }
 
-    /// Whether so many bytes can be the encryption of `plainBytes`, for any number of recipients.
+    /// Whether a file of `size` bytes can be the encryption of `plainBytes` bytes, for any number of recipients.
     package static func fits(_ size: Int64, plainBytes: Int64) -> Bool {
         let frameBytes: Int64 = 70
         let stanzaBytes: Int64 = 98
@@ -56,12 +57,13 @@ package final class AgeEncryption: ByteSource {
     }
 }
 
-/// The content of an age file. No byte is given out before it has been authenticated.
+/// A source that decrypts an age file as it is read. It returns no byte before that byte has been authenticated.
 package final class AgeDecryption: ByteSource {
     private let input: BufferedSource
     private var payload: AgePayload
 
-    /// - Throws: `MalformedBytes`, also for the wrong keys.
+    /// Reads the file's header, and unwraps the file's key with one of `identities`.
+    /// - Throws: `MalformedBytes` if the header is damaged, or if none of the keys fits.
     package init(_ source: any ByteSource, with identities: [AgeIdentity]) throws {
         guard !identities.isEmpty else { throw MalformedBytes("it is encrypted: name its key's file with --identity") }
         input = BufferedSource(source)

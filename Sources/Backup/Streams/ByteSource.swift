@@ -1,13 +1,14 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Bytes that are read once, from the first to the last. A call may block.
+/// A stream of bytes that is read once, from start to end, by calling `next` until it returns nothing. A call may
+/// block.
 package protocol ByteSource: AnyObject {
-    /// The next piece; empty at the end.
+    /// Returns the next piece of the stream, or an empty array at the end.
     func next() throws -> [UInt8]
 }
 
-/// The bytes are not what their format demands.
+/// The error for input that does not follow its format.
 package struct MalformedBytes: Error, CustomStringConvertible {
     package static let cutShort: MalformedBytes = MalformedBytes("it is cut short")
 
@@ -16,6 +17,7 @@ package struct MalformedBytes: Error, CustomStringConvertible {
     package init(_ description: String) { self.description = description }
 }
 
+/// A source that reads a local file.
 package final class FileSource: ByteSource {
     private static let pieceBytes: Int64 = 1 << 20
 
@@ -29,7 +31,7 @@ package final class FileSource: ByteSource {
     }
 
     package func next() throws -> [UInt8] {
-        // Many readers want only a header.
+        // The first piece is small, because many readers want only the file's header.
         let count: Int = Int(min(size - offset, offset == 0 ? 4096 : Self.pieceBytes))
         let piece: [UInt8] = count > 0 ? try file.read(at: offset, count: count) : []
         offset += Int64(piece.count)
@@ -37,7 +39,7 @@ package final class FileSource: ByteSource {
     }
 }
 
-/// Gives another source's bytes in the amounts that a reader wants.
+/// Buffers another source, so that a reader can look ahead and take exact numbers of bytes.
 package final class BufferedSource: ByteSource {
     private let source: (any ByteSource)?
     private var held: ArraySlice<UInt8> = []
@@ -50,13 +52,13 @@ package final class BufferedSource: ByteSource {
         held = bytes[...]
     }
 
-    /// Fewer only at the end. They stay to be read.
+    /// Returns the next `count` bytes without consuming them. It returns fewer only at the end of the stream.
     package func peek(_ count: Int) throws -> [UInt8] {
         try fill(count)
         return Array(held.prefix(count))
     }
 
-    /// Fewer only at the end.
+    /// Consumes and returns the next `count` bytes. It returns fewer only at the end of the stream.
     package func take(_ count: Int) throws -> [UInt8] {
         let bytes: [UInt8] = try peek(count)
         held = held.dropFirst(bytes.count)

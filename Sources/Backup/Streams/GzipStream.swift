@@ -1,8 +1,8 @@
 internal import CMartletZlib
 
-/// The members of a gzip file (RFC 1952), decompressed by zlib in pieces.
+/// Decompresses a gzip file (RFC 1952) piece by piece with zlib. The file may have several gzip members.
 final class GzipStream: Decompression {
-    /// zlib's largest window; + 16 selects the gzip wrapper.
+    /// zlib's `windowBits` parameter: 15 selects the largest history buffer, and adding 16 selects the gzip wrapper.
     private static let windowBits: Int32 = 15 + 16
 
     private(set) var hasEnded: Bool = false

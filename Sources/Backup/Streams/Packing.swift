@@ -1,7 +1,7 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// A compression or an encryption, which the first bytes of a file tell.
+/// The compression or encryption of a file, which is detected from the file's first bytes.
 package enum Packing: String {
     case gzip, zstd, age
 
@@ -24,8 +24,8 @@ package enum Packing: String {
         Packing(of: try LinuxDisk().open(path, .read).read(at: 0, count: magicBytes))
     }
 
-    /// Passes a source's bytes to `take`, decrypted and decompressed as far as they need it.
-    /// - Throws: `MalformedBytes`, at the latest behind the last piece.
+    /// Passes a source's bytes to `take`, after decrypting and decompressing them if they are encrypted or compressed.
+    /// - Throws: `MalformedBytes`, possibly only after the last piece.
     package static func unpack(_ source: any ByteSource, with identities: [AgeIdentity], take: ([UInt8]) throws -> Void)
         throws
     {
@@ -46,9 +46,11 @@ package enum Packing: String {
     }
 }
 
+/// A streaming decompressor, which is given its input piece by piece.
 protocol Decompression: AnyObject {
-    /// Whether the input so far is whole, and its checksum verified.
+    /// Whether the input so far is a complete compressed stream, and its checksum has been verified.
     var hasEnded: Bool { get }
-    /// - Throws: `MalformedBytes`, and what `emit` throws.
+    /// Decompresses the next piece of input, and passes the output to `emit`.
+    /// - Throws: `MalformedBytes`, or any error that `emit` throws.
     func process(_ input: [UInt8], emit: ([UInt8]) throws -> Void) throws
 }

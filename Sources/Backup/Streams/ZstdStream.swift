@@ -1,12 +1,15 @@
 internal import CMartletZstd
 
-/// Makes one frame of Zstandard (RFC 8878), with its checksum.
+/// Compresses a stream into one Zstandard frame (RFC 8878) with a checksum. Call `process` for each piece, with
+/// `isLast` for the final one.
 package final class ZstdCompression {
     // SAFETY: the library's context, which `deinit` frees.
     private let context: OpaquePointer? = ZSTD_createCCtx()
     private var output: [UInt8] = Array(repeating: 0, count: ZSTD_CStreamOutSize())
 
-    /// - Parameter threads: 0 compresses on the caller's, as does a library that was built without threads.
+    /// Creates a compressor.
+    /// - Parameter threads: the number of worker threads. With 0, or if the library was built without threads, the
+    ///   caller's thread compresses.
     package init(threads: Int32) {
         precondition(context != nil, "zstd: out of memory")
         ZSTD_CCtx_setParameter(context, ZSTD_c_compressionLevel, 1)
@@ -28,7 +31,7 @@ package final class ZstdCompression {
     }
 }
 
-/// Reads frames, and passes over the skippable ones.
+/// Decompresses Zstandard frames, and ignores skippable frames.
 final class ZstdDecompression: Decompression {
     private(set) var hasEnded: Bool = false
     // SAFETY: the library's context, which `deinit` frees.

@@ -3,23 +3,26 @@ internal import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// What one member's users, roles and rights mean. Their stored bytes differ between healthy members of etcd.
+/// One member's users, roles and permissions, in a form that can be compared with another member's. The stored bytes
+/// cannot be compared, because they differ between healthy members of etcd.
 package struct AccessRules: Equatable, Sendable {
-    /// Calls that are under way at a time.
+    /// The maximum number of requests in flight while users or roles are read.
     private static let maxInFlight: Int = 32
 
-    /// Nil at etcd 3.4, which does not tell.
+    /// Whether authentication is enabled, or nil for etcd 3.4, which does not report that.
     package var isEnabled: Bool?
-    /// The number of changes, which alone shows another password; nil at etcd 3.4.
+    /// The auth revision, or nil for etcd 3.4. It counts the changes, and is the only sign of a different password.
     package var revision: UInt64?
-    /// The roles of each user. Names are bytes: `String` takes different spellings of an accent for equal.
+    /// The roles of each user. Names are bytes, because `String` treats different encodings of an accented letter as
+    /// equal.
     package var users: [[UInt8]: Set<[UInt8]>] = [:]
-    /// The permissions of each role, encoded.
+    /// The encoded permissions of each role.
     package var roles: [[UInt8]: Set<[UInt8]>] = [:]
 
     package init() {}
 
-    /// Reads them from the one member that the client has. With authentication that needs the user root.
+    /// Reads the users and roles from the single member that `client` connects to. If authentication is enabled, this
+    /// needs the user root.
     init(at client: EtcdClient) async throws {
         do {
             let status: Etcdserverpb_AuthStatusResponse = try await client.call(
@@ -36,7 +39,7 @@ package struct AccessRules: Equatable, Sendable {
         }
         let roleList: Etcdserverpb_AuthRoleListResponse = try await client.call(
             "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .repeatable)
-        // The role root may do everything, whatever a release lists for it.
+        // The role root is skipped, because it may do everything, whatever permissions a release lists for it.
         roles = try await Self.read(roleList.roles.filter { $0 != "root" }) { name in
             let role: Etcdserverpb_AuthRoleGetResponse = try await client.call(
                 "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .repeatable)
@@ -63,8 +66,9 @@ package struct AccessRules: Equatable, Sendable {
         }
     }
 
-    /// The first thing that differs; nil if they mean the same.
-    /// - Parameter isSameRelease: releases of etcd do not count the same requests as changes.
+    /// Describes the first difference from `other`, or returns nil if both grant the same access.
+    /// - Parameter isSameRelease: whether both members run the same release. Auth revisions are compared only then,
+    ///   because releases of etcd differ in which requests raise them.
     func difference(from other: AccessRules, isSameRelease: Bool) -> String? {
         if let own = isEnabled, let others = other.isEnabled, own != others { return "whether authentication is on" }
         for (kind, own, others) in [("user", users, other.users), ("role", roles, other.roles)] {

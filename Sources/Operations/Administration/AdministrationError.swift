@@ -1,4 +1,5 @@
-/// Why a task was not begun, or could not be finished; with what to do.
+/// The error for an administrative task that was refused or could not be finished. Its message tells the operator what
+/// to do.
 package struct AdministrationError: Error, Equatable, CustomStringConvertible {
     package let description: String
 

@@ -2,9 +2,11 @@ internal import MartletConnections
 internal import NIOCore
 internal import NIOPosix
 
-/// How pods without data tell one another so: each answers a TCP port with its host name until it starts its member.
+/// Lets pods without data recognize each other. Each such pod answers on a TCP port with its host name until it starts
+/// its member.
 ///
-/// A cluster that does not answer may be down rather than absent, so silence is no reason to found one.
+/// A cluster that does not answer may be down rather than absent, so the lack of an answer is no reason to bootstrap a
+/// new one.
 package enum BlankPods {
     private static let port: Int = 2383
     private static let timeout: TimeAmount = .seconds(2)
@@ -20,7 +22,7 @@ package enum BlankPods {
         do { listener = try await bootstrap.bind(to: SocketAddress(ipAddress: "::", port: port)).get() } catch {
             listener = try await bootstrap.bind(host: "0.0.0.0", port: port).get()
         }
-        // After an error the process ends.
+        // The listener is not closed if `body` throws, because the process then exits.
         let result: Result = try await body()
         try await listener.close()
         return result
@@ -28,7 +30,7 @@ package enum BlankPods {
 
     package static func isBlank(_ host: String) async -> Bool {
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
-        // On the loop, so that the reader is there before the first bytes.
+        // The channel is wrapped on its event loop, so that the reader is installed before the first bytes arrive.
         let connection: NIOAsyncChannel<ByteBuffer, Never>? = try? await loop.flatSubmit {
             ClientBootstrap(group: loop).connectTimeout(timeout).dial(host, port: port, on: loop).flatMapThrowing {
                 channel in
@@ -36,7 +38,7 @@ package enum BlankPods {
                 return try NIOAsyncChannel<ByteBuffer, Never>(wrappingChannelSynchronously: channel)
             }
         }.get()
-        // The address may have passed to another pod.
+        // The answer must be the expected host name, because the IP address may have passed to another pod.
         let answer: [UInt8]? = try? await connection?.executeThenClose { inbound, _ in
             var bytes: [UInt8] = []
             for try await part in inbound where bytes.count <= host.utf8.count { bytes += part.readableBytesView }

@@ -3,26 +3,26 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import MartletMembership
 
-/// Something that an operator should know, and what to do about it.
+/// One result of `martletctl doctor`: something that the operator should know, and what to do about it.
 package struct Finding: Sendable, Equatable {
     package enum Severity: String, Sendable, CaseIterable {
-        /// Clients are affected.
+        /// Clients are affected now.
         case error
-        /// They will be.
+        /// Clients will be affected if nothing is done.
         case warning
         case note
     }
 
     package var severity: Severity
-    /// A fixed word for scripts.
+    /// The name of the check, which is stable so that scripts can match it.
     package var check: String
-    /// The member, URL or file; empty for the cluster.
+    /// The member, URL or file that the finding is about, or an empty string for the whole cluster.
     package var subject: String
     package var text: String
     package var remedy: String
 }
 
-// The rules of `martletctl doctor`: docs/operating/inspect.md lists them with these numbers.
+// This extension has the rules of `martletctl doctor`. docs/operating/inspect.md lists them with the thresholds below.
 extension Examination {
     private static let laggingEntries: UInt64 = 5000
     private static let nearQuota: Double = 0.8
@@ -31,7 +31,7 @@ extension Examination {
     private static let day: Int = 86_400
     private static let certificateDays: Int = 30
 
-    /// The most severe first.
+    /// Applies all rules, and returns the findings, the most severe first.
     /// - Parameter now: seconds since 1970.
     package func findings(at now: Int) -> [Finding] {
         let found: [Finding] =
@@ -52,7 +52,8 @@ extension Examination {
         return [finding] + found
     }
 
-    /// Members remember a leader for a while after it has lost its quorum.
+    /// Whether some voter knows a leader and has not failed a linearizable read. Knowing a leader is not enough,
+    /// because members remember a leader for a while after it has lost its quorum.
     private var hasQuorum: Bool {
         subjects.contains { $0.knowsLeader == true && $0.readFailure == nil && !$0.isLearner }
     }
@@ -85,7 +86,8 @@ extension Examination {
         ]
     }
 
-    /// No warning if a lower one leads: that is so for a while after each restart.
+    /// The note about the members' leader priorities. It is not a warning if a member with a lower priority leads,
+    /// because that is normal for a while after each restart.
     private var priorities: [Finding] {
         let known: [(subject: Subject, priority: Int)] = subjects.sorted { $0.name < $1.name }.compactMap { subject in
             subject.metrics.map { (subject, $0.leaderPriority ?? 0) }
@@ -117,7 +119,8 @@ extension Examination {
         }
         let id: String = String(subject.id, radix: 16)
         let replaced: String = subject.id == 0 ? "ID" : id
-        // A member in quarantine refuses log-ins, so it may give no status. Its metrics may have another port.
+        // A member in quarantine refuses logins, so it may give no status. Its metrics may be on another port, so both
+        // the metrics and the status are checked.
         if subject.metrics?["martlet_backend_damaged"] == 1 {
             add(
                 .error, "corruption", "has a damaged page in its database",
@@ -179,8 +182,8 @@ extension Examination {
 
     private func timing(of subject: Subject) -> [Finding] {
         var found: [Finding] = []
-        // The one whose clock is wrong differs from all its peers.
-        // With a clock that is far off it refuses our certificate, and only its peers can tell.
+        // The member whose clock is wrong differs from all its peers, so the smallest difference counts. If its clock
+        // is far off, it rejects our certificate, and only its peers' metrics show the difference.
         let name: String = "martlet_network_peer_clock_difference_seconds"
         let seen: [Double] = subjects.compactMap { $0.metrics?["\(name){To=\"\(String(subject.id, radix: 16))\"}"] }
         let differences: [Double] = subject.metrics?.all(name) ?? seen.map { -$0 }
@@ -204,7 +207,7 @@ extension Examination {
 
     private func space(of subject: Subject) -> [Finding] {
         guard let status = subject.status else { return [] }
-        // Martlet's quota limits the bytes in use, etcd's the file.
+        // Martlet's quota limits the bytes in use, whereas etcd's limits the size of the file.
         let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
         let used: Double = Double(isMartlet ? status.dbSizeInUse : status.dbSize)
         let quota: Double = subject.metrics?["etcd_server_quota_backend_bytes"] ?? Double(status.dbSizeQuota)
@@ -233,7 +236,8 @@ extension Examination {
         ]
     }
 
-    /// One member without a reserve raises the alarm for all.
+    /// The note about members without a quota reserve. One such member is enough to raise the NOSPACE alarm for the
+    /// whole cluster.
     private var quotaPolicy: [Finding] {
         let reserves: [(name: String, bytes: Double)] = subjects.compactMap { subject in
             guard subject.metrics?["etcd_server_quota_backend_bytes"] != 0 else { return nil }
@@ -290,7 +294,8 @@ extension Examination {
                 : "Check the disk and the programs that use it. The member recovers without a restart.")
     }
 
-    /// Keys that were written once are no history, and a recent compaction shows that somebody takes care.
+    /// Warns if many old revisions are kept and never compacted. Keys that were written only once do not count as old
+    /// revisions, and a compaction within the last day shows that the operator or a client compacts.
     private func compaction(at now: Int) -> [Finding] {
         let known: [MetricSamples] = subjects.compactMap(\.metrics)
         func highest(_ name: String) -> Double? { known.compactMap { $0["etcd_debugging_mvcc_" + name] }.max() }
@@ -298,7 +303,7 @@ extension Examination {
             case let kept = revision - max(compacted, 0),
             kept >= max(Self.longHistory, 2 * (highest("keys_total") ?? 0))
         else { return [] }
-        // The time of the last compaction is lost at a start.
+        // A restart resets the metric with the time of the last compaction, so the start time counts as a lower bound.
         let start: Double = known.compactMap { $0["process_start_time_seconds"] }.min() ?? 0
         let last: Double = max(highest("db_compaction_last") ?? 0, start)
         guard compacted <= 0 || Double(now) - last > Double(Self.day) else { return [] }
@@ -311,7 +316,8 @@ extension Examination {
         ]
     }
 
-    /// Martlet applies entries as the release does that it names.
+    /// The findings about releases that apply transactions differently. Martlet members are included, because Martlet
+    /// applies entries like the etcd release that it reports.
     private var releases: [Finding] {
         let known: [(name: String, version: SemanticVersion)] = subjects.compactMap { subject in
             (subject.status.flatMap { try? SemanticVersion(parsing: $0.version) }).map { (subject.name, $0) }

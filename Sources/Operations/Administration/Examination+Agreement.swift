@@ -3,20 +3,22 @@ internal import MartletClient
 package import MartletEtcdProto
 internal import SwiftProtobuf
 
-// Whether the endpoints are one cluster with one state. A member's own status cannot tell.
+// This extension checks whether the endpoints are one cluster with the same data, which no single member's status can
+// show.
 extension Examination {
-    /// What an endpoint answers to questions about the state that all share.
+    /// One endpoint's answers about the state that all members share, for comparison with the other endpoints.
     package struct View: Sendable {
         package var endpoint: String
         package var version: String = ""
         package var list: Etcdserverpb_MemberListResponse?
-        /// Of linearizable reads in two rounds; the second begins when the first has ended at all endpoints.
+        /// The revisions of linearizable reads in two rounds. The second round begins when the first has ended at all
+        /// endpoints.
         package var revisions: [Int64] = []
-        /// Why the first has failed, unless for a lack of rights.
+        /// The reason why the first read failed. It stays nil if the user only lacks permission.
         package var readFailure: String?
-        /// At a revision that all have.
+        /// The hash of the keys and values at a revision that all endpoints have.
         package var hash: Etcdserverpb_HashKVResponse?
-        /// Nil if they could not be read, or kept changing.
+        /// The users and roles, or nil if they could not be read or kept changing.
         package var access: AccessRules?
 
         var serves: Bool { !revisions.isEmpty }
@@ -25,7 +27,7 @@ extension Examination {
         package init(endpoint: String) { self.endpoint = endpoint }
     }
 
-    /// How often a comparison is tried that a compaction or a change of users has disturbed.
+    /// The maximum number of attempts at a comparison that a compaction or a change of users disturbs.
     private static let attempts: Int = 3
 
     static func views(of contacts: [Contact]) async -> [View] {
@@ -62,7 +64,8 @@ extension Examination {
         return views
     }
 
-    /// Each member reads all its rows for this.
+    /// Asks each member for its `HashKV` at a common revision. This is expensive, because each member reads all its
+    /// rows.
     private static func hashes(at clients: [EtcdClient]) async -> [Etcdserverpb_HashKVResponse?] {
         var hashes: [Etcdserverpb_HashKVResponse?] = []
         var formerRevision: Int64?
@@ -70,7 +73,8 @@ extension Examination {
             let revisions: [Int64?] = await each(clients) { try? await $0.range((Data([0]), Data())).header.revision }
             let common: Int64 = revisions.compactMap(\.self).min() ?? 0
             // At the compacted revision itself, members answer from their record of that compaction if they have one,
-            // and older releases of etcd refuse. If that revision stays the newest, they are asked for the newest.
+            // and older releases of etcd refuse. So if the revision has not moved since the last attempt, the request
+            // asks for the newest revision (0) instead.
             let asksForNewest: Bool = common == formerRevision
             formerRevision = common
             let request: Etcdserverpb_HashKVRequest = .with { $0.revision = asksForNewest ? 0 : common }
@@ -79,7 +83,7 @@ extension Examination {
                     return (nil, (error as? ClientError)?.code == .compacted)
                 }
             }
-            // A write may have come between.
+            // A write since the read above would make the members hash different revisions, so try again.
             if asksForNewest, answers.contains(where: { $0.hash.map { $0.header.revision != common } ?? false }) {
                 continue
             }
@@ -90,7 +94,8 @@ extension Examination {
         return hashes
     }
 
-    /// Users have no revision to read them at. So a difference counts only if no member's rules change meanwhile.
+    /// Reads each member's users and roles. They cannot be read at a revision, so a difference counts only if a second
+    /// read gives the same result at every member.
     private static func accessRules(at clients: [EtcdClient]) async -> [AccessRules?] {
         var former: [AccessRules?] = []
         for _ in 0..<attempts {
@@ -104,7 +109,7 @@ extension Examination {
     var agreement: [Finding] { separation.map { [$0] } ?? divergence + accessDivergence }
 
     private var separation: Finding? {
-        // A proxy lists itself, without IDs.
+        // Proxies are left out: a proxy lists itself as the member, without IDs.
         let lists: [(endpoint: String, list: Etcdserverpb_MemberListResponse)] = views.compactMap { view in
             view.list.flatMap { $0.header.clusterID == 0 ? nil : (view.endpoint, $0) }
         }
@@ -137,7 +142,8 @@ extension Examination {
         }
         var compared: Set<UInt64?> = []
         for (place, a) in views.enumerated() {
-            // Releases differ in the rows that a compaction keeps.
+            // Only hashes from the same release are compared, because releases differ in the rows that a compaction
+            // keeps.
             for b in views[..<place] where a.version == b.version {
                 guard let x = a.hash, let y = b.hash, x.compactRevision == y.compactRevision else { continue }
                 if x.hash != y.hash { return finding("the data differ between \(b.endpoint) and \(a.endpoint)") }
@@ -146,7 +152,8 @@ extension Examination {
         }
         let left: [View] = comparable.filter { !compared.contains($0.member) }
         guard !left.isEmpty else { return [] }
-        // This user may read no key there, or another member has the same release.
+        // A comparison should have been possible if this user merely may read no key at that member, or if another
+        // member runs the same release.
         let wasPossible: Bool = left.contains { one in
             !one.serves || comparable.contains { $0.member != one.member && $0.version == one.version }
         }
@@ -160,10 +167,12 @@ extension Examination {
         ]
     }
 
-    /// One view of each member that ought to be compared, also if it refuses this user its keys. Empty for a lone one.
+    /// One view of each member that should be compared, even if it denies this user access to its keys. The array is
+    /// empty if there is only one such member.
     private var comparable: [View] {
         var seen: Set<UInt64?> = [nil, 0]
-        // A learner answers no such call, and the others have their own findings.
+        // Learners are left out because they do not answer these calls. Members whose read failed have their own
+        // findings.
         let learners: Set<UInt64?> = Set(subjects.filter(\.isLearner).map(\.id))
         let members: [View] = views.filter {
             $0.readFailure == nil && !learners.contains($0.member) && seen.insert($0.member).inserted
@@ -199,14 +208,16 @@ extension Examination {
 }
 
 extension Etcdserverpb_MemberListResponse {
-    /// One that lags may lack a new member, but not the other way round, too.
+    /// Whether two member lists come from different clusters. A lagging member may not know a new member, but the new
+    /// member then still knows the lagging one.
     fileprivate func isApart(from other: Self) -> Bool {
         if header.clusterID != other.header.clusterID { return true }
         func entry(_ id: UInt64, in list: Self) -> Etcdserverpb_Member? { list.members.first { $0.id == id } }
         let own = header.memberID
         let others = other.header.memberID
         guard own == others else { return entry(own, in: other) == nil && entry(others, in: self) == nil }
-        // Members that were restored with the default flags have equal IDs.
+        // Members of separate clusters that were restored with the default flags have equal IDs, so their client URLs
+        // are compared.
         return entry(own, in: self)?.clientUrls != entry(own, in: other)?.clientUrls
     }
 }

@@ -3,33 +3,36 @@ package import MartletClient
 package import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// What the members of a cluster say about themselves. Collecting it changes nothing.
+/// The status, metrics and certificates of a cluster's members, collected for `martletctl doctor` without changing
+/// anything. Call `findings` to evaluate them.
 package struct Examination: Sendable {
+    /// What is known about one member, or about one endpoint if the members could not be listed.
     package struct Subject: Sendable {
-        /// The member's name, or what else is known of it.
+        /// The member's name, or else its ID or its endpoint.
         package var name: String
         package var id: UInt64 = 0
         package var isLearner: Bool = false
         package var hasStarted: Bool = true
-        /// Nil if it does not answer.
+        /// The member's status, or nil if it does not answer.
         package var status: Etcdserverpb_StatusResponse?
-        /// Why not.
+        /// The reason why `status` is nil.
         package var failure: String = ""
         package var metrics: MetricSamples?
-        /// Why it gives a status, but no linearizable read.
+        /// The reason why the member serves no linearizable read, although it reports a status.
         package var readFailure: String?
-        /// Nil if its release has the v2 API, and its HTTP endpoints do not tell whether that is on.
+        /// Whether the member serves the v2 API. It is nil if the member's release has that API, and its HTTP endpoints
+        /// do not show whether it is enabled.
         package var servesV2: Bool? = false
 
         package init(name: String) { self.name = name }
 
-        /// Nil if it does not answer at all.
+        /// Whether the member knows a leader, or nil if it gives neither a status nor metrics.
         var knowsLeader: Bool? { status.map { $0.leader != 0 } ?? metrics?["etcd_server_has_leader"].map { $0 == 1 } }
     }
 
     package struct Certificate: Sendable {
         package var place: String
-        /// Seconds since 1970; nil if it could not be read.
+        /// The certificate's expiry in seconds since 1970, or nil if the certificate could not be read.
         package var expiry: Int?
 
         package init(place: String, expiry: Int?) {
@@ -39,23 +42,24 @@ package struct Examination: Sendable {
     }
 
     package var subjects: [Subject] = []
-    /// False if no endpoint has listed the members; the subjects are the endpoints then.
+    /// Whether any endpoint has listed the members. If none has, `subjects` are the endpoints instead of the members.
     package var knowsMembers: Bool = true
     /// An index that was committed before the subjects were asked for their status, so that writes meanwhile do not
     /// look like a lag.
     package var committedIndex: UInt64 = 0
     package var certificates: [Certificate] = []
-    /// Of the endpoints that answer.
+    /// The view of the shared state from each endpoint that answers.
     package var views: [View] = []
     /// Whether the store has the key with which kube-apiserver times its compactions, whatever its prefix is.
     package var holdsKubernetes: Bool = false
 
     package init() {}
 
+    /// Queries all members of the cluster.
     /// - Parameters:
-    ///   - settings: as for ``MemberHTTP``.
-    ///   - httpEndpoints: where members serve `/metrics` that do not at their client URLs.
-    ///   - connect: makes a running client of one endpoint.
+    ///   - settings: the endpoints, TLS settings and timeout, as for ``MemberHTTP``.
+    ///   - httpEndpoints: further URLs with `/metrics`, for members that do not serve it at their client URLs.
+    ///   - connect: returns a running client for one endpoint.
     package init(
         _ client: EtcdClient, _ settings: EtcdClient.Configuration, httpEndpoints: [String] = [],
         connect: @escaping @Sendable (_ endpoint: String) throws -> EtcdClient
@@ -68,7 +72,7 @@ package struct Examination: Sendable {
         } catch let error as ClientError where error.isPassing {
             knowsMembers = false
         }
-        // The given endpoints count, too: the URLs that members advertise may not be reachable from here.
+        // The given endpoints are asked too, because the URLs that members advertise may not be reachable from here.
         var endpoints: [String] = settings.endpoints
         for url in members.flatMap(\.clientUrls) where !endpoints.contains(url) { endpoints.append(url) }
         let first: [Contact] = await Self.each(endpoints) { await Contact($0, settings, connect) }
@@ -101,7 +105,8 @@ package struct Examination: Sendable {
             at: members.isEmpty ? endpoints.map { [$0] } : members.map { $0.clientUrls + $0.peerUrls }, settings)
     }
 
-    /// - Parameter urls: those of each subject, in their order.
+    /// Collects the expiry times of the members' certificates, and of the client's own files.
+    /// - Parameter urls: the URLs of each subject, in the order of `subjects`.
     private mutating func readCertificates(at urls: [[String]], _ settings: EtcdClient.Configuration) async {
         certificates = await Self.each(Array(urls.joined())) { url -> Certificate? in
             guard let http = try? MemberHTTP(url, settings), http.isSecure else { return nil }
@@ -109,8 +114,9 @@ package struct Examination: Sendable {
         }.compactMap(\.self)
         for (subject, own) in zip(subjects, urls) {
             let loaded: [Double] = subject.metrics?.all("martlet_tls_certificate_expiry_timestamp_seconds") ?? []
-            // A member's own report stands for its ports that cannot be reached from here, and has its other files,
-            // too. A member that does not answer at all has its finding already.
+            // Unreadable certificates are dropped if the member's metrics report its expiry times, which cover the
+            // ports that cannot be reached from here and its other files too. They are also dropped if the member does
+            // not answer at all, because that has its own finding.
             if !loaded.isEmpty || subject.knowsLeader == nil {
                 certificates.removeAll { $0.expiry == nil && own.contains($0.place) }
             }
@@ -132,9 +138,9 @@ package struct Examination: Sendable {
         subject.status = contact.status
         subject.failure = contact.failure
         if !subject.isLearner { subject.isLearner = contact.status?.isLearner ?? false }
-        // Also without a status: that needs a log-in, and a log-in needs a quorum.
+        // The metrics are read even without a status, because the status needs a login, and a login needs a quorum.
         subject.metrics = await metrics(at: contact.endpoint, settings)
-        // Martlet names the release of the cluster, but has no v2 API under any.
+        // Martlet reports the cluster's etcd release, but never has the v2 API, whichever release that is.
         let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
         let version: String = contact.status?.version ?? ""
         if !isMartlet, subject.knowsLeader != nil,
@@ -152,8 +158,9 @@ package struct Examination: Sendable {
         return MetricSamples(String(decoding: page.body, as: UTF8.self))
     }
 
-    /// The statistics of the v2 store need no login. With `--experimental-enable-v2v3` they are empty, and writes of
-    /// the v2 API become harmless ones of v3.
+    /// Whether the endpoint serves the v2 API, or nil if that cannot be checked. The check reads the v2 store's
+    /// statistics, which need no login. With `--experimental-enable-v2v3` they are empty, and writes through the v2 API
+    /// become harmless v3 writes.
     private static func servesV2(_ endpoint: String, _ settings: EtcdClient.Configuration) async -> Bool? {
         guard let page = try? await MemberHTTP(endpoint, settings).get("/v2/stats/store"),
             [200, 404].contains(page.status)
@@ -161,7 +168,7 @@ package struct Examination: Sendable {
         return page.body.firstRange(of: Array("setsSuccess".utf8)) != nil
     }
 
-    /// All at once, so that members that are down cost one timeout together.
+    /// Runs `body` for all inputs concurrently, so that members that are down cost only one timeout together.
     static func each<Input: Sendable, Output: Sendable>(
         _ inputs: [Input], _ body: @escaping @Sendable (Input) async -> Output
     ) async -> [Output] {

@@ -5,24 +5,26 @@ internal import MartletEtcdProto
 package import MartletUsage
 internal import SwiftProtobuf
 
-/// Calls the endpoints that Martlet has beside etcd's API, as the user of a client.
+/// A client for the endpoints that Martlet has in addition to etcd's API, which report activity and key usage. It logs
+/// in as the user of the given settings.
 package actor Inspector {
-    /// The member is an etcd, or serves no JSON on this port.
+    /// The error for a member that lacks these endpoints, because it runs etcd or serves no JSON on this port.
     package struct NotServed: Error {}
 
     private let settings: EtcdClient.Configuration
     private let client: EtcdClient
     private var token: String?
 
+    /// Creates an inspector, which logs in when it first needs a token.
     /// - Parameters:
-    ///   - settings: as for ``MemberHTTP``.
-    ///   - client: without credentials; it logs in with those of the settings.
+    ///   - settings: the credentials, TLS settings and timeout, as for ``MemberHTTP``.
+    ///   - client: a client without credentials, through which the inspector logs in with those of `settings`.
     package init(_ settings: EtcdClient.Configuration, loggingInAt client: EtcdClient) {
         self.settings = settings
         self.client = client
     }
 
-    /// Only gRPC takes a certificate for a user.
+    /// Whether requests go over gRPC instead of HTTP. Only gRPC accepts a client certificate as the user's identity.
     package nonisolated var usesGRPC: Bool { settings.credentials == nil && settings.tls?.certificateFile != nil }
 
     package func activity(at endpoint: String) async throws -> Activity {
@@ -61,7 +63,7 @@ package actor Inspector {
         throw ClientError(code, message, answer: answer)
     }
 
-    /// - Returns: nil if the member lacks the method.
+    /// Requests `target` over gRPC. Returns nil if the member lacks the gRPC method.
     private func call(_ target: String, at endpoint: String, within timeout: Duration?) async throws -> JSON? {
         var settings: EtcdClient.Configuration = settings
         settings.endpoints = [endpoint]
@@ -97,11 +99,12 @@ package actor Inspector {
 }
 
 extension KeyUsage {
-    /// Bytes that a page should have.
+    /// The target size of one page of keys and values, in bytes.
     private static let pageBytes: Int = 8 << 20
     private static let largestPage: Int = 20_000
 
-    /// The same result through etcd's API, which sends all values to this client.
+    /// Computes the key usage through etcd's API, for members that cannot compute it themselves. This downloads all
+    /// values.
     package init(reading query: Query, at client: EtcdClient) async throws {
         var keys: (key: Data, end: Data) = KeyRange.prefix(ByteString(bytes: query.prefix)).bounds()
         var counter = UsageCounter(query)
@@ -112,7 +115,8 @@ extension KeyUsage {
             do { page = try await client.range(keys, at: revision) { $0.limit = Int64(limit) } } catch let error
                 as ClientError where limit > 1 && (error.code == .timedOut || error.isAboutSize)
             {
-                // Large values follow small ones, unless the cluster is gone.
+                // The page was probably too large, because large values follow small ones. A read of one key first
+                // rules out that the cluster is down.
                 _ = try await client.range(keys, at: revision) { $0.limit = 1 }
                 limit = max(limit / 16, 1)
                 continue

@@ -3,24 +3,26 @@ package import MartletClient
 package import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The changes of one key that no compaction has removed, also across its deletions.
+/// Reads the changes of one key that compaction has not removed, including those from before the key was deleted.
 package struct KeyHistory: Sendable {
+    /// The reason why the history goes back no further.
     package enum End: String, Sendable {
         /// The key has no earlier change.
         case complete
         /// Earlier changes, if there were any, are compacted.
         case compacted
-        /// There may be more than were asked for.
+        /// The requested number of changes was reached, and there may be more.
         case limit
     }
 
-    /// The newest first.
+    /// The key's changes, the newest first.
     package private(set) var events: [Mvccpb_Event] = []
     package private(set) var end: End = .complete
 
     package init(of key: Data, limit: Int, at client: EtcdClient) async throws {
         precondition(limit > 0)
-        // Reads follow a key back to its creation, and cost less than a watch, which scans the history of all keys.
+        // Range reads follow a key back to its creation. They cost less than a watch, which scans the history of all
+        // keys.
         var response: Etcdserverpb_RangeResponse = try await client.range((key, Data()))
         var revision: Int64 = response.header.revision
         while let version = response.kvs.first {
@@ -40,6 +42,7 @@ package struct KeyHistory: Sendable {
         try await addEarlierGenerations(of: key, through: revision, limit: limit, client)
     }
 
+    /// Adds the key's changes up to revision `last`, which only a watch can find.
     /// - Parameter last: a revision at which the key does not exist.
     private mutating func addEarlierGenerations(
         of key: Data, through last: Int64, limit: Int, _ client: EtcdClient
@@ -61,11 +64,11 @@ package struct KeyHistory: Sendable {
                 if found.count > capacity { end = .limit }
                 return
             } catch let compacted as PastChanges.Compacted {
-                // The state at that revision is kept, but not all of its events.
+                // The state at the compaction revision is kept, but not all of that revision's events.
                 first = compacted.revision + 1
                 end = .compacted
             } catch let error as ClientError where error.code == .compacted {
-                // Another compaction; the watch will tell its revision.
+                // Another compaction has happened meanwhile. Start over, so that the watch reports its revision.
                 first = 1
                 oldest = []
             }

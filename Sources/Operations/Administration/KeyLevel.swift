@@ -3,8 +3,9 @@ package import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The keys directly under a prefix, and the prefixes of the levels below, at one revision. It steps over the keys
-/// of those levels, so its cost depends on what it lists.
+/// Lists one level of the key space like a directory: the keys directly under a prefix, and the prefixes of the levels
+/// below, at one revision. Call `next` for each page. It skips over the keys of the lower levels, so its cost depends
+/// on what it lists.
 package struct KeyLevel: Sendable {
     package struct Entry: Sendable, Equatable {
         package var name: Data
@@ -16,7 +17,7 @@ package struct KeyLevel: Sendable {
     private let prefix: Data
     private let separator: UInt8
     private let client: EtcdClient
-    /// Nil at the end.
+    /// The key range that is still to be read, or nil at the end.
     private var rest: (key: Data, end: Data)?
     private var pageSize: Int64 = 256
     package private(set) var revision: Int64 = 0
@@ -28,7 +29,7 @@ package struct KeyLevel: Sendable {
         rest = KeyRange.prefix(ByteString(bytes: prefix)).bounds()
     }
 
-    /// The next entries in their order; nil at the end.
+    /// Returns the next entries in key order, or nil at the end.
     package mutating func next() async throws -> [Entry]? {
         guard let keys = rest else { return nil }
         let page: Etcdserverpb_RangeResponse = try await client.range(keys, at: revision) {
@@ -38,12 +39,12 @@ package struct KeyLevel: Sendable {
         if revision == 0 { revision = page.header.revision }
         var entries: [Entry] = []
         for row in page.kvs {
-            // A separator at the start of a key begins its first level, and ends none.
+            // A separator in a key's first byte belongs to the name of its first level, and does not end a level.
             let end: Int? = row.key.dropFirst(max(prefix.count, 1)).firstIndex(of: separator)
             let entry: Entry = Entry(name: end.map { Data(row.key[...$0]) } ?? row.key, isPrefix: end != nil)
             if entry != entries.last { entries.append(entry) }
         }
-        // Large pages pay where most of their keys are listed.
+        // The page size grows while enough of a page's keys become entries, and shrinks while most are skipped.
         pageSize = Int64(entries.count) * 64 >= pageSize ? pageSize * 2 : pageSize / 2
         pageSize = min(max(pageSize, Self.pageSizes.lowerBound), Self.pageSizes.upperBound)
         rest = nil

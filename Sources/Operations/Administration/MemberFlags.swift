@@ -1,6 +1,7 @@
 package import MartletClient
 
-/// The flags of the members that only their `/metrics` show. A member that does not answer soon is left out.
+/// Reads the values of those server flags that members report only in their `/metrics`. A member that does not answer
+/// quickly is left out.
 package struct MemberFlags: Sendable {
     private static let timeout: Duration = .seconds(2)
 
@@ -15,7 +16,8 @@ package struct MemberFlags: Sendable {
         }
     }
 
-    /// Asks at the given endpoints, too: the URLs that members advertise may not be reachable from here.
+    /// Fetches the metrics at `urls`, and also at the endpoints in `given`, because the URLs that members advertise may
+    /// not be reachable from here.
     package init(at urls: [String], _ given: EtcdClient.Configuration) async {
         var settings: EtcdClient.Configuration = given
         settings.timeout = min(given.timeout, Self.timeout)
@@ -26,16 +28,16 @@ package struct MemberFlags: Sendable {
         self.init(pages.compactMap(\.self))
     }
 
-    /// The lowest `--max-learners` of these members. Each applies an addition by its own flag, so one that refuses it
-    /// would go on with other members than the rest.
-    /// - Parameter given: the user's word for all members, which counts for those that do not tell.
-    /// - Returns: nil if one does not tell it, as etcd and Martlet before 0.5.0 do not, and none is given.
+    /// Returns the lowest `--max-learners` of these members. Each member applies the addition of a learner according to
+    /// its own flag, so one that refuses it would end up with a different membership than the rest.
+    /// - Parameter given: the limit that the user has stated, which is used for members that do not report theirs.
+    /// - Returns: nil if `given` is nil and a member does not report its limit. etcd and Martlet before 0.5.0 do not.
     package func learnerLimit(of members: [UInt64], given: Int?) -> Int? {
         let told: [Int] = members.compactMap { pages[$0]?["martlet_server_max_learners"].map(Int.init) }
         return told.count == members.count || given != nil ? (told + [given ?? .max]).min() : nil
     }
 
-    /// The voter to which a leader will hand over for its priority, if any.
+    /// Returns the voter to which `leader` will transfer its leadership because of a higher priority, if there is one.
     package func preferred(to leader: UInt64, among voters: [UInt64]) -> UInt64? {
         guard let own = pages[leader]?.leaderPriority else { return nil }
         let known: [(id: UInt64, priority: Int)] = voters.compactMap { id in
@@ -46,6 +48,7 @@ package struct MemberFlags: Sendable {
 }
 
 extension MetricSamples {
-    /// Nil for a program without `--leader-priority`. It counts as 0, and never hands over.
+    /// The member's `--leader-priority`, or nil if its binary lacks that flag. Such a member counts as priority 0, and
+    /// never transfers its leadership for a priority.
     var leaderPriority: Int? { self["martlet_server_leader_priority"].map(Int.init) }
 }

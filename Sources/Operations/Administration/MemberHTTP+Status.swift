@@ -6,15 +6,17 @@ internal import NIOCore
 internal import NIOPosix
 internal import SwiftProtobuf
 
-// A member that has not caught up sends no SETTINGS, for which gRPC's libraries wait. `GRPCClientConnection` does not.
+// A member that has not caught up sends no HTTP/2 SETTINGS frame. The gRPC libraries wait for that frame, but
+// `GRPCClientConnection` does not, so this extension uses it to get such a member's status.
 extension MemberHTTP {
-    /// The encoded `HealthCheckResponse` with that status.
+    /// The encoded `HealthCheckResponse` with the status `NOT_SERVING`.
     private static let notServing: [UInt8] = [0x08, 0x02]
-    /// Short, because a member that hangs has already cost the client's whole timeout.
+    /// The timeout of the fallback requests. It is short, because a member that hangs has already used up the client's
+    /// whole timeout.
     private static let secondTry: TimeAmount = .seconds(1)
 
-    /// The member's status, even if it gives its clients no connection.
-    /// - Parameter client: has this endpoint alone.
+    /// Returns the member's status, even if the member does not accept ordinary client connections yet.
+    /// - Parameter client: a client that has only this member's endpoint.
     package func status(by client: EtcdClient) async throws -> Etcdserverpb_StatusResponse {
         do {
             return try await client.call("Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
@@ -23,7 +25,7 @@ extension MemberHTTP {
             defer { _ = connection.close() }
             guard await call("/grpc.health.v1.Health/Check", on: connection) == Self.notServing else { throw error }
             guard let answer = await call("/etcdserverpb.Maintenance/Status", on: connection) else {
-                // Unlike the status, this page needs no log-in.
+                // Unlike the status, `/health` needs no login.
                 let page: Response? = try? await get("/health?serializable=true", within: Duration(Self.secondTry))
                 let reason: String? = page.flatMap { try? JSON.parse(Array($0.body))["reason"]?.string }
                 let cause: String = reason.flatMap { $0.isEmpty ? nil : $0 } ?? "\(error)"
@@ -37,7 +39,8 @@ extension MemberHTTP {
     private func connect() async throws -> GRPCClientConnection {
         var configuration = ClientConfiguration()
         configuration.connectTimeout = Self.secondTry
-        // The member prefers HTTP/2, but holds back the handshake of a client that offers nothing else.
+        // Both protocols are offered. The member prefers HTTP/2, but delays the handshake of a client that offers only
+        // HTTP/2.
         configuration.secure = try security(settings.tls ?? .init(), offering: ["h2", "http/1.1"])
         let group = MultiThreadedEventLoopGroup.singleton
         let connection =

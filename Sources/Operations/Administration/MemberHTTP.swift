@@ -7,14 +7,15 @@ internal import NIOCore
 internal import NIOPosix
 internal import NIOSSL
 
-/// Plain HTTP to one member, with the TLS settings of a client.
+/// A minimal HTTP client for one member's endpoints outside gRPC, such as `/metrics`. It uses the TLS settings of an
+/// `EtcdClient`.
 package struct MemberHTTP: Sendable {
     package struct Response: Sendable {
         package var status: Int
         package var body: [UInt8]
     }
 
-    /// Bytes.
+    /// The maximum size of a response, in bytes.
     private static let largestResponse: Int = 64 << 20
 
     let url: ServerURL
@@ -32,7 +33,8 @@ package struct MemberHTTP: Sendable {
         try await send("GET", target, token: token, within: timeout)
     }
 
-    /// - Parameter body: text, with its media type.
+    /// Sends one request on a new connection, and returns the response.
+    /// - Parameter body: the request's text, with its media type.
     func send(
         _ method: String, _ target: String, token: String?, body: (type: String, text: String)? = nil,
         within timeout: Duration? = nil
@@ -40,10 +42,10 @@ package struct MemberHTTP: Sendable {
         guard token?.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) ?? true else {
             throw AdministrationError("the token has characters that no token has")
         }
-        // The response of HTTP/1.0 has no chunks, and ends with the connection.
+        // HTTP/1.0 keeps the parser simple: its response is not chunked, and ends when the connection closes.
         let head: String =
             "\(method) \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
-            // No script of a page can set this header, so the member serves the request under any name.
+            // A web page's script cannot set this header, so the member serves the request under any host name.
             + "Sec-Martlet-Tool: 1\r\n"
             + (token.map { "Authorization: \($0)\r\n" } ?? "")
             + (body.map { "Content-Type: \($0.type)\r\nContent-Length: \($0.text.utf8.count)\r\n" } ?? "") + "\r\n"
@@ -53,7 +55,8 @@ package struct MemberHTTP: Sendable {
         throw received.error ?? AdministrationError("no response in HTTP")
     }
 
-    /// When the certificate that the port shows expires, in seconds since 1970, whether it is trusted or not.
+    /// Returns the expiry of the certificate that the port presents, in seconds since 1970, whether or not it is
+    /// trusted.
     package func certificateExpiry() async throws -> Int {
         var tls: EtcdClient.TLS = settings.tls ?? .init()
         tls.unsafeSkipsVerification = true
@@ -62,7 +65,7 @@ package struct MemberHTTP: Sendable {
         throw received.error ?? AdministrationError("no certificate")
     }
 
-    /// When the first of the certificates in a PEM file expires.
+    /// Returns the earliest expiry of the certificates in a PEM file, in seconds since 1970.
     package static func expiry(ofFile path: String) throws -> Int? {
         try NIOSSLCertificate.all(inFile: path).map(\.notValidAfter).min()
     }
@@ -74,7 +77,7 @@ package struct MemberHTTP: Sendable {
         return Response(status: status, body: Array(bytes[gap.upperBound...]))
     }
 
-    /// Adds the handlers of TLS to a channel; nil for an endpoint without TLS.
+    /// Returns a closure that adds the TLS handlers to a channel, or nil for an endpoint without TLS.
     func security(_ tls: EtcdClient.TLS, offering protocols: [String]) throws -> (
         @Sendable (any Channel) throws -> Void
     )? {
@@ -94,10 +97,10 @@ package struct MemberHTTP: Sendable {
                 try channel.pipeline.syncOperations.addHandler(Reader(request, timeout: TimeAmount(timeout), on: loop))
             }
         }
-        // On the loop, so that the reader is found before the connection can end.
+        // This runs on the event loop, so that the reader is looked up in the pipeline before the connection can close.
         return try await loop.flatSubmit { () -> EventLoopFuture<Received> in
             let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
-            // The way of the client's gRPC, which is known to lead to the member.
+            // The connection takes the same route as the client's gRPC, which is known to reach the member.
             let connected: EventLoopFuture<any Channel> =
                 url.isUnixSocket
                 ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)
@@ -111,7 +114,7 @@ package struct MemberHTTP: Sendable {
         var bytes: [UInt8] = []
         var expiry: Int?
         var error: (any Error)?
-        /// This side has ended the connection.
+        /// Whether this client has closed the connection, after a timeout or an oversized response.
         var isCut: Bool = false
     }
 
@@ -165,7 +168,7 @@ package struct MemberHTTP: Sendable {
         private func cut(_ reason: String, _ context: ChannelHandlerContext) {
             received.error = AdministrationError(reason)
             received.isCut = true
-            // TLS may wait for the peer before it closes.
+            // The result is delivered first, because TLS may wait for the peer before it closes the connection.
             result.succeed(received)
             context.close(promise: nil)
         }

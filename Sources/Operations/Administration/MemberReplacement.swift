@@ -3,11 +3,12 @@ package import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Replaces a member by a new one that votes only once it has the data. Each step follows from the cluster's members,
-/// so a call whose outcome is unknown does no harm, and an interrupted replacement continues.
+/// Replaces a member by a new one that votes only once it has the data. Call `exchange`, and then `promote`. Each step
+/// is derived from the current member list, so a call with an unknown outcome does no harm, and an interrupted
+/// replacement can be continued.
 package struct MemberReplacement: Sendable {
     package let oldID: UInt64
-    /// Nil if an earlier run has removed it.
+    /// The member to replace, or nil if an earlier run has removed it.
     package let old: Member?
     package let name: String
     package let peerURLs: [String]
@@ -16,10 +17,10 @@ package struct MemberReplacement: Sendable {
 
     private static let pause: Duration = .milliseconds(250)
 
-    /// Checks all that can be known before the old member is removed.
+    /// Plans the replacement, and checks everything that can be checked before the old member is removed.
     /// - Parameters:
-    ///   - name: nil for the old member's.
-    ///   - peerURLs: the same.
+    ///   - name: the new member's name, or nil for the old member's.
+    ///   - peerURLs: the new member's peer URLs, or nil for the old member's.
     package init(of id: UInt64, name: String?, peerURLs: [String]?, among members: [Member]) throws {
         let old: Member? = members.first { $0.id == id }
         let absent: String = "the cluster has no member \(String(id, radix: 16)); `member list` shows its members"
@@ -33,7 +34,7 @@ package struct MemberReplacement: Sendable {
                 absent + ". If a replacement has removed it, run `member add NAME --learner --peer-urls URLS`, and "
                     + "then this command again")
         }
-        // Success here could hide a mistyped ID.
+        // A successor that already votes is an error, because reporting success could hide a mistyped ID.
         if let successor, !successor.isLearner {
             throw AdministrationError(
                 absent + ". Member \(String(successor.id, radix: 16)) has these peer URLs, and votes already")
@@ -53,7 +54,7 @@ package struct MemberReplacement: Sendable {
             if member.peerURLs.contains(where: urls.contains) {
                 throw AdministrationError("\(which) has that peer URL")
             }
-            // The new member would not know that one's name.
+            // A member that has never started has no name, which the new member's `--initial-cluster` would need.
             if old != nil, member.name.isEmpty {
                 throw AdministrationError("\(which) has never started; start it, or remove it")
             }
@@ -66,12 +67,13 @@ package struct MemberReplacement: Sendable {
     /// The voters that stay.
     package var voters: [Member] { others.filter { !$0.isLearner } }
 
-    /// Checks that the new member can be added beside the learners that stay: the old one is gone by then.
+    /// Checks that the cluster has capacity for the new member as a learner, next to the learners that stay. The old
+    /// member does not count, because it is removed first.
     /// - Parameter limit: gives the members' `--max-learners`, or nil if it is not known.
     package func checkRoom(limit: () async -> Int?) async throws {
         guard old != nil, let standby = others.first(where: \.isLearner) else { return }
         let which: String = "member \(String(standby.id, radix: 16)) is a learner"
-        // The learner may be that of another replacement.
+        // The existing learner may belong to another replacement that is in progress.
         guard voters.count > 1 || old?.isLearner == true else {
             throw AdministrationError("\(which), and only one voter would stay; promote or remove that one first")
         }
@@ -120,7 +122,8 @@ package struct MemberReplacement: Sendable {
         }
     }
 
-    /// Members refuse a change for some seconds after they have connected, and a promotion until it is safe.
+    /// Retries `step` until it returns a member, or a transient error persists past `deadline`. Members refuse a
+    /// membership change for some seconds after they have connected, and a promotion until it is safe.
     private func retrying(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
         -> Member
     {

@@ -1,6 +1,7 @@
-/// The samples of a page in Prometheus' text format. Lines that it cannot read are ignored.
+/// Parses a `/metrics` page in Prometheus' text format, and looks up its samples. Lines that cannot be parsed are
+/// ignored.
 package struct MetricSamples: Sendable {
-    /// By name with labels, as written.
+    /// The value of each sample, by its metric name and labels exactly as the page has them.
     private var values: [String: Double] = [:]
 
     package init(_ text: String) {
@@ -12,26 +13,27 @@ package struct MetricSamples: Sendable {
         }
     }
 
-    /// Finite, and within the range of `Int64`.
+    /// Returns the value of a sample, which is always finite and within the range of `Int64`.
     package subscript(name: String) -> Double? { values[name] }
 
-    /// Those of a name with any labels.
+    /// Returns the values of all samples of the metric `name` that have labels, in ascending order.
     func all(_ name: String) -> [Double] { values.filter { $0.key.hasPrefix(name + "{") }.map(\.value).sorted() }
 
-    /// The value of the only label of a name that has one sample.
+    /// Returns the value of `label` for a metric that has one sample, with that label only.
     func label(_ label: String, of name: String) -> String? {
         let start: String = "\(name){\(label)=\""
         return values.keys.first { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count).dropLast(2)) }
     }
 
-    /// Whether the page is that of a member with a leader, whose cluster lacks this member.
+    /// Whether the page comes from a member that has a leader, and whose cluster does not include `member`.
     package func hasLeader(without member: UInt64) -> Bool {
         let label: String = #"Remote="\#(String(member, radix: 16))""#
         return values["etcd_server_has_leader"] == 1
             && !values.keys.contains { $0.hasPrefix("etcd_network_known_peers{") && $0.contains(label) }
     }
 
-    /// How many observations of a histogram there are, and how many of them exceed the bound of one of its buckets.
+    /// Returns the number of observations in a histogram, and how many of them exceed `bound`, which must be the bound
+    /// of one of its buckets.
     package func observations(of name: String, above bound: String) -> (all: Double, above: Double)? {
         guard let all = values[name + "_count"], let within = values[name + #"_bucket{le="\#(bound)"}"#] else {
             return nil

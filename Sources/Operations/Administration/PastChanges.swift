@@ -4,23 +4,25 @@ package import MartletEtcdProto
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// Reads changes that are in the history already. A watch is the only call that shows deletions, and it has no end.
+/// Reads the past events of a key range between two revisions. It uses a watch, the only call that shows deletions, and
+/// has to detect the end itself, because a watch never ends.
 struct PastChanges {
-    /// etcd up to 3.5.7 answers a request for progress ahead of a watch's old events, which it looks for every 100 ms.
-    /// So the end is a row of such answers without an event between them. Between two searches it rests as long as the
-    /// first took, so the row must also last as long as the wait for the last events did.
+    /// The number of consecutive progress responses without an event that count as the end. One is not enough: etcd up
+    /// to 3.5.7 answers a progress request ahead of a watch's old events, which it looks for every 100 ms. Between two
+    /// such searches etcd pauses as long as the first took, so the quiet period must also last as long as the wait for
+    /// the last events did.
     private static let quietAnswers: Int = 5
     private static let progressInterval: Duration = .milliseconds(100)
 
     private struct End: Error {}
 
-    /// The history begins at this revision.
+    /// The error for a start revision that is compacted. The history now begins at `revision`.
     struct Compacted: Error {
         var revision: Int64
     }
 
     var keys: (key: Data, end: Data)
-    /// The last one must exist.
+    /// The revisions to read. The cluster must already have reached the last one.
     var revisions: ClosedRange<Int64>
     var onlyDeletions: Bool = false
 
@@ -44,7 +46,8 @@ struct PastChanges {
                 let hasEnded: Bool = state.withLock { state in
                     for event in response.events where event.kv.modRevision <= last { add(&state.result, event) }
                     state.quiet = response.events.isEmpty && response.header.revision >= last ? state.quiet + 1 : 0
-                    // A response has whole revisions.
+                    // A response has whole revisions, so an event of the last revision means that all events have
+                    // arrived.
                     return response.events.last?.kv.modRevision ?? 0 >= last
                         || state.quiet >= Self.quietAnswers && hasRested
                 }
@@ -57,7 +60,7 @@ struct PastChanges {
 }
 
 extension EtcdClient {
-    /// A linearizable read. Revision 0 is the newest.
+    /// Reads a key range linearizably. Revision 0 means the newest revision.
     package func range(
         _ keys: (key: Data, end: Data), at revision: Int64 = 0,
         _ adjust: (inout Etcdserverpb_RangeRequest) -> Void = { _ in }

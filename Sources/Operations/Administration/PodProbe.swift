@@ -4,12 +4,13 @@ internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 
-/// What a pod's metrics show of its member. They need neither a login nor a quorum.
+/// The state of a pod's member, as its `/metrics` show it. Reading metrics needs neither a login nor a quorum.
 package enum PodProbe: Sendable {
     case running(MetricSamples)
     /// The pod has no address, or refuses connections.
     case stopped
-    /// A timeout, a failed handshake, a failing name server or a proxy's answer: the member may be serving.
+    /// The probe ended in a timeout, a failed handshake, a DNS failure or a proxy's answer. The member may still be
+    /// serving.
     case unreachable
 
     private static let timeout: Duration = .seconds(3)
@@ -25,7 +26,8 @@ package enum PodProbe: Sendable {
         }
     }
 
-    /// - Parameter endpoints: of one pod, its client port first.
+    /// Probes one pod.
+    /// - Parameter endpoints: the pod's endpoints, with its client port first.
     package static func one(at endpoints: [String], _ settings: EtcdClient.Configuration) async -> PodProbe {
         var brief = settings
         brief.timeout = timeout
@@ -61,7 +63,7 @@ package enum PodProbe: Sendable {
     }
 }
 
-/// Whether a cluster serves, for a hook whose own requests fail.
+/// What the pods' metrics show about whether a cluster has a quorum. Commands in pods use it when their requests fail.
 package enum QuorumEvidence: Equatable, Sendable {
     case serving(members: Int)
     /// The members that answer have no leader, and the silent ones are too few for a quorum.

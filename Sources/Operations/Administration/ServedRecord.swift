@@ -2,16 +2,17 @@ internal import Base
 internal import FoundationEssentials
 internal import MartletClient
 
-/// A ConfigMap which says that a cluster has served under a release's name. It outlives the pods' volumes, so that pods
-/// which have all lost theirs found no empty cluster in its place. It belongs to no release, so no rollback removes it.
+/// A Kubernetes ConfigMap that records that a cluster has served under a Helm release's name. It outlives the pods'
+/// volumes, so that pods that have all lost their volumes do not bootstrap an empty cluster instead. It belongs to no
+/// release, so no rollback removes it.
 package struct ServedRecord: Sendable {
     private let name: String
     private let namespace: String
     private let server: String
-    /// Has the files `token` and `ca.crt` of the pod's service account.
+    /// The directory with the files `token` and `ca.crt` of the pod's service account.
     private let accountDirectory: String
 
-    /// Nil unless the variables of a pod ask for the record.
+    /// Reads the record's settings from a pod's environment variables. Returns nil unless they ask for the record.
     package init?(_ variables: [String: String]) {
         guard let name = variables["MARTLET_SERVED_RECORD_NAME"], let namespace = variables["NAMESPACE"],
             let directory = variables["MARTLET_ACCOUNT_DIR"], let host = variables["KUBERNETES_SERVICE_HOST"],
@@ -23,16 +24,16 @@ package struct ServedRecord: Sendable {
         server = "https://\(host.contains(":") ? "[\(host)]" : host):\(port)"
     }
 
-    /// Creates the record unless it exists. It uses a server-side apply: unlike a plain creation, a Role can permit
-    /// that for one name alone.
+    /// Creates the ConfigMap unless it exists. This uses a server-side apply, which a Role can permit for one name
+    /// alone, unlike a plain creation.
     package func write() async throws {
         var settings: EtcdClient.Configuration = EtcdClient.Configuration(endpoints: [server])
         var tls: EtcdClient.TLS = EtcdClient.TLS()
         tls.trustedAuthoritiesFile = accountDirectory + "/ca.crt"
         settings.tls = tls
-        // The kubelet replaces the token before it expires.
+        // The token is read each time, because the kubelet replaces it before it expires.
         let token: String = try String(contentsOfFile: accountDirectory + "/token", encoding: .utf8).trimmingWhitespace
-        // With the label of the instance, Argo CD would take it for a leftover of its application.
+        // The ConfigMap has no instance label, with which Argo CD would take it for a leftover of its application.
         let labels: JSON = .object([.init("app.kubernetes.io/name", .string("martlet"))])
         let object: JSON = .object([
             .init("apiVersion", .string("v1")), .init("kind", .string("ConfigMap")),

@@ -1,13 +1,14 @@
 package import MartletClient
 
-/// A pod of a StatefulSet with a headless service, and what it does to become a member: docs/operating/chart.md.
+/// A pod of a StatefulSet with a headless service. It works out the pod's URLs and the steps by which the pod becomes a
+/// member. See docs/operating/chart.md.
 ///
-/// The first pod founds the cluster alone, and the others join it as learners. So no member ever starts again under an
-/// ID whose votes it has forgotten.
+/// The first pod bootstraps the cluster alone, and the others join it as learners. So no member ever starts again under
+/// an ID whose votes it has forgotten.
 package struct StatefulSetPod: Sendable {
     /// What a pod without data does next in a cluster that answers.
     package enum Step: Equatable {
-        /// The member whose volume is lost.
+        /// Remove this pod's former member, whose volume is lost.
         case remove(UInt64)
         case addLearner
         case start(id: UInt64, initialCluster: String)
@@ -20,8 +21,9 @@ package struct StatefulSetPod: Sendable {
     private let domain: String
     private let peerScheme: String
 
+    /// Describes the pod `name` of a StatefulSet with `replicas` pods.
     /// - Parameters:
-    ///   - name: such as `martlet-2`.
+    ///   - name: the pod's name, such as `martlet-2`.
     ///   - domain: the DNS name of the headless service.
     package init(_ name: String, of replicas: Int, in domain: String, peerScheme: String) throws {
         guard let dash = name.lastIndex(of: "-"), let ordinal = UInt16(name[dash...].dropFirst()) else {
@@ -45,8 +47,9 @@ package struct StatefulSetPod: Sendable {
 
     private func peerURL(of ordinal: Int) -> String { "\(peerScheme)://\(host(of: ordinal)):2380" }
 
-    /// The peer URL that shows a member to be another pod's, as on a volume that was copied from another namespace.
-    /// Nil if one of the URLs names this pod, in full or without the search domain, or if none names a pod.
+    /// Returns the peer URL that shows a member to belong to another pod, as on a volume that was copied from another
+    /// namespace. Returns nil if one of the URLs names this pod, in full or without the search domain, or if none names
+    /// a pod.
     package func foreignURL(among peerURLs: [String]) -> String? {
         func labels(_ url: String) -> [Substring] {
             url.lowercased().drop { $0 != "/" }.dropFirst(2).prefix { $0 != ":" }.split(separator: ".")
@@ -55,14 +58,15 @@ package struct StatefulSetPod: Sendable {
         return peerURLs.first { labels($0).dropFirst(3).first == "svc" }
     }
 
-    /// The server's flags for a cluster of this pod alone.
+    /// Returns the server's flags that bootstrap a cluster of this pod alone.
     package func foundingFlags(token: String) -> [String] {
         ["--initial-cluster=\(name)=\(peerURL)", "--initial-cluster-token=\(token)"]
     }
 
     package func step(among members: [Member]) -> Step {
         guard let own = members.first(where: { $0.peerURLs.contains(peerURL) }) else { return .addLearner }
-        // Only a learner that never started has promised nothing.
+        // A pod without data may reuse its member ID only if that is a learner that never started. Any other member may
+        // have voted or acknowledged entries.
         guard own.isLearner, own.name.isEmpty else { return .remove(own.id) }
         let pairs: [String] = members.flatMap { member in
             let name: String = member.id == own.id ? name : member.name.isEmpty ? "\(member.id)" : member.name
@@ -71,7 +75,8 @@ package struct StatefulSetPod: Sendable {
         return .start(id: own.id, initialCluster: pairs.joined(separator: ","))
     }
 
-    /// The members of the pods beyond the replicas, the highest first. Those that are no pods of this set stay.
+    /// Returns the members whose pods are beyond the number of replicas, the highest ordinal first. Members that are
+    /// not pods of this StatefulSet are not included.
     package func surplus(among members: [Member]) -> [Member] {
         (replicas..<100).reversed().flatMap { ordinal in members.filter { $0.peerURLs.contains(peerURL(of: ordinal)) } }
     }

@@ -4,29 +4,30 @@ package import MartletClient
 package import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Puts back what one revision has changed, by new changes. It never overwrites a later change, so it can be run again
-/// after an interruption. The plan holds the old values, and so outlasts a compaction.
+/// Reverts the changes of one revision by making new writes. An initializer makes the plan, and `apply` carries it out.
+/// An undo never overwrites a later change, so it can be run again after an interruption. The plan holds the old
+/// values, so a compaction does not invalidate it.
 package struct Undo: Sendable {
-    /// What happens to a key.
+    /// What an undo does with one key, or why it leaves the key alone.
     package enum Action: String, Sendable, CaseIterable {
-        /// It gets its earlier value and lease.
+        /// The key gets its earlier value and lease back.
         case restore
-        /// The revision has created it.
+        /// The key is deleted, because the undone revision created it.
         case delete
-        /// It is as it was before the revision.
+        /// The key is already as it was before the undone revision.
         case unchanged
         case changedSince = "changed_since"
-        /// It was made anew and deleted again, which may have been on purpose.
+        /// The key was created again and then deleted again, which may have been on purpose.
         case deletedAgain = "deleted_again"
-        /// It would have ended with its lease by now.
+        /// The key's lease has ended, so the key would have expired by now.
         case leaseGone = "lease_gone"
-        /// The backup's state lacks it. It stays.
+        /// The key exists in the cluster but not in the backup. It is left alone.
         case notInBackup = "not_in_backup"
         /// The value fits into a put, but not into a transaction.
         case tooLarge = "too_large"
 
         package var isChange: Bool { self == .restore || self == .delete }
-        /// Whether the key ought to be put back, and is not.
+        /// Whether the key should have been reverted, but is not.
         package var isFailure: Bool { [.changedSince, .deletedAgain, .tooLarge].contains(self) }
     }
 
@@ -43,10 +44,11 @@ package struct Undo: Sendable {
         package var overwrites: Bool { action == .restore && exists }
     }
 
-    /// The deletion of a key by an undo. It leads back to the state before the undone revision.
+    /// Records that an undo has deleted a key, which took the key back to its state before the undone revision. Later
+    /// undos use these records to tell such deletions from deliberate ones.
     package struct Deletion: Sendable {
         package var revision: Int64
-        /// Of the cluster's ID and the key.
+        /// The CRC-32C of the cluster's ID and the key.
         package var keyChecksum: UInt32
         package var undone: Int64
 
@@ -57,32 +59,34 @@ package struct Undo: Sendable {
         }
     }
 
-    /// Bytes of the keys and values in one transaction, unless it has only one.
+    /// The maximum bytes of keys and values in one transaction, unless the transaction has only one key.
     private static let transactionBytes: Int = 1 << 20
-    /// Keys in one page of a list.
+    /// The number of keys per page when the cluster's keys are listed.
     private static let listedKeys: Int64 = 10_000
 
-    /// In the order of the keys.
+    /// The plan: one step for each key, sorted by key.
     package private(set) var steps: [Step] = []
-    /// Of the transactions that ``apply()`` has committed.
+    /// The revisions of the transactions that ``apply()`` has committed.
     package private(set) var revisions: [Int64] = []
-    /// Those that ``apply()`` has made.
+    /// The deletions that ``apply()`` has made.
     package private(set) var deletions: [Deletion] = []
     private let client: EtcdClient
-    /// The revision that is undone; 0 for the keys of a backup.
+    /// The revision that is undone, or 0 when keys are restored from a backup.
     private var undone: Int64 = 0
     /// The deletions of earlier undos, by the checksums of their keys.
     private var earlierDeletions: [UInt32: [Deletion]] = [:]
-    /// For an undo: its keys, and the revision up to which their later deletions have been looked for.
+    /// The undo's key range, and the revision up to which it has been searched for later deletions. It is nil if no
+    /// such search is wanted.
     private var searched: (keys: KeyRange, revision: Int64)?
-    /// Keys in one transaction: the default of `--max-txn-ops`, or less once the cluster has refused as many.
+    /// The number of keys per transaction. It starts at the default of `--max-txn-ops`, and shrinks when the cluster
+    /// refuses that many.
     private var batch: Int = 128
 
-    /// Makes the plan, and changes nothing.
+    /// Plans the undo of `revision` within `keys`, and changes nothing.
     /// - Parameters:
     ///   - dropsLeases: whether a key whose lease is gone is restored without one.
-    ///   - restoresDeletedAgain: whether a key is restored that was made anew and deleted again.
-    ///   - earlierDeletions: those of earlier undos, which the history does not tell from deletions on purpose.
+    ///   - restoresDeletedAgain: whether a key is restored even if it was created and deleted again since.
+    ///   - earlierDeletions: the deletions by earlier undos, which look like deliberate deletions in the history.
     package init(
         of revision: Int64, in keys: KeyRange, dropsLeases: Bool, restoresDeletedAgain: Bool = false,
         earlierDeletions: [Deletion] = [], at client: EtcdClient
@@ -101,7 +105,8 @@ package struct Undo: Sendable {
                 .reduce(into: [], at: client) { steps, event in
                     steps.append(Step(key: event.kv.key, expected: event.type == .delete ? 0 : revision))
                 }
-            // A compaction at the revision itself may have taken its deletions.
+            // This read fails if the revision before is compacted. A compaction at `revision` itself may have removed
+            // its deletions from the watch's events.
             _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
             keepLastOfEachKey()
             try await plan(revision, current, dropsLeases: dropsLeases)
@@ -114,8 +119,8 @@ package struct Undo: Sendable {
         }
     }
 
-    /// Makes the plan to give keys the values and leases that a backup has, whatever they hold now.
-    /// - Parameter entries: all that the backup has of `keys`, in their order.
+    /// Plans to give keys the values and leases that they have in a backup, whatever they hold now.
+    /// - Parameter entries: all keys that the backup has in the range `keys`, sorted by key.
     package init(
         restoring entries: [Mvccpb_KeyValue], of keys: (key: Data, end: Data), dropsLeases: Bool, at client: EtcdClient
     ) async throws {
@@ -152,7 +157,8 @@ package struct Undo: Sendable {
         steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
     }
 
-    /// A key that was made anew and deleted again looks as the revision has left it. Only the history tells.
+    /// Excludes from the plan the keys that were created and deleted again after the undone revision. Such a key looks
+    /// just as that revision left it, so only a search of the history finds it.
     private mutating func leaveKeysDeletedAgain() async throws {
         let absent: Set<Data> = Set(steps.filter { $0.action == .restore && !$0.exists }.map(\.key))
         guard let (keys, revision) = searched, let first = absent.first else { return }
@@ -171,8 +177,8 @@ package struct Undo: Sendable {
         searched = (keys, header.revision)
     }
 
-    /// Whether undos have led a key back to before all of its deletions.
-    /// - Parameter revisions: of the deletions, ascending.
+    /// Whether earlier undos have taken a key back to its state before all of these deletions.
+    /// - Parameter revisions: the revisions of the key's deletions, in ascending order.
     private static func areUndone(_ revisions: [Int64], by undos: [Deletion]) -> Bool {
         var ledBackTo: Int64 = .max
         for revision in revisions.reversed() where revision < ledBackTo {
@@ -186,7 +192,7 @@ package struct Undo: Sendable {
         CRC32C.checksum(Array("\(cluster) ".utf8) + Array(key))
     }
 
-    /// Nested transactions can change a key twice.
+    /// Keeps only the last step for each key, since nested transactions can change a key twice in one revision.
     private mutating func keepLastOfEachKey() {
         var seen: Set<Data> = []
         steps = steps.reversed().filter { seen.insert($0.key).inserted }.reversed()
@@ -203,7 +209,8 @@ package struct Undo: Sendable {
                 let after = try await read(indices, at: revision)
             else { continue }
             for ((index, after), (before, now)) in zip(zip(indices, after), zip(before, now)) {
-                // An undo of a later revision has led back to what this one wrote.
+                // A key that holds what this revision wrote counts as not changed since, as after an undo of a later
+                // revision.
                 if let after, let now, after.value == now.value, after.lease == now.lease {
                     steps[index].expected = now.modRevision
                 }
@@ -213,7 +220,8 @@ package struct Undo: Sendable {
         }
     }
 
-    /// - Parameter isAlive: the leases that have been asked for.
+    /// Sets the action of one step, given the key's wanted state and its present state.
+    /// - Parameter isAlive: a cache of whether each lease still exists.
     private mutating func decide(
         _ index: Int, wanted: Mvccpb_KeyValue?, now: Mvccpb_KeyValue?, _ isAlive: inout [Int64: Bool], dropsLeases: Bool
     ) async throws {
@@ -235,7 +243,8 @@ package struct Undo: Sendable {
             }
     }
 
-    /// - Returns: nil if they were too many; `batch` is smaller then.
+    /// Reads the keys of some steps at `revision` in one transaction. If the transaction is too large, this reduces
+    /// `batch` and returns nil.
     private mutating func read(_ indices: Range<Int>, at revision: Int64) async throws -> [Mvccpb_KeyValue?]? {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.success = steps[indices].map { step in
@@ -264,10 +273,11 @@ package struct Undo: Sendable {
 }
 
 extension Undo {
-    /// Carries out the plan, in one transaction if it fits. A step that turns out to be impossible gets that as its
-    /// action.
+    /// Carries out the plan, in one transaction if it fits. If a step turns out to be impossible, its action is changed
+    /// to the reason.
     package mutating func apply() async throws {
-        // The operator may have read the plan for long. After a compaction meanwhile, the plan is all that is known.
+        // The operator may have taken long to confirm the plan, so search again for new deletions. If the history has
+        // been compacted meanwhile, the plan is used as it is.
         do { try await leaveKeysDeletedAgain() } catch is PastChanges.Compacted {}
         var rest: ArraySlice<Int> = steps.indices.filter { steps[$0].action.isChange }[...]
         while !rest.isEmpty {
@@ -281,7 +291,8 @@ extension Undo {
         }
     }
 
-    /// Halves a transaction that fails, until the keys that are the cause stand alone.
+    /// Commits some steps in one transaction. If that fails, each half is retried separately, until the keys that cause
+    /// the failure are isolated.
     private mutating func commit(_ indices: ArraySlice<Int>) async throws {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         for step in indices.map({ steps[$0] }) {

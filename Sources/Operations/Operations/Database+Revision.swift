@@ -3,7 +3,7 @@ internal import MartletBackend
 package import MartletBolt
 
 extension Database {
-    /// The revision that a server has after it has opened this file.
+    /// Returns the revision that a server would have after opening this database.
     package func revision() throws -> Int64 {
         let version: ReadTransaction = try beginRead()
         defer { version.close() }
@@ -21,7 +21,7 @@ extension Database {
 }
 
 extension WriteTransaction {
-    /// Raises the revision as etcdutl does, and marks all earlier ones as compacted.
+    /// Raises the database's revision as etcdutl does, and marks all earlier revisions as compacted.
     func bumpRevision(to revision: Int64) throws {
         let row: [UInt8] = RowKey(Revision(main: revision)).encoded
         try put(row, [], in: BackendBucket.key.nameBytes)

@@ -4,8 +4,8 @@ internal import MartletEtcdProto
 internal import RaftCore
 
 extension DatabaseFile {
-    /// Makes the directory of a new cluster of one member from this file and the committed requests of its log: what
-    /// `backup` of etcdutl 3.5 does.
+    /// Creates the data directory of a new single-member cluster from this database and the committed requests in its
+    /// WAL. This is what `backup` of etcdutl 3.5 does.
     package func clone(
         walDirectory: String, to directory: String, newWALDirectory: String?, progress: Progress = { _, _ in }
     ) throws {
@@ -24,9 +24,9 @@ extension DatabaseFile {
         restore.walDirectory = newWALDirectory
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
         restore.checksHash = false
-        // The commit index is written late, so requests behind it may have been acknowledged, too.
+        // The commit index is written to the WAL late, so requests after it may have been acknowledged too.
         restore.requests = log.entries.filter { $0.type == .normal }.map(\.data).filter { data in
-            // The others describe the former members.
+            // Only ordinary requests are kept. The other entries describe the former cluster's members.
             guard case .request(let kind, _)? = try? InternalRequest(data).body else { return false }
             return kind != .clusterMemberAttributesSet
         }

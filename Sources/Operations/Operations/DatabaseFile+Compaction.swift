@@ -7,8 +7,9 @@ internal import Platform
 extension DatabaseFile {
     private static let rowsPerCommit: Int = 50_000
 
-    /// Removes the rows that a compaction behind the newest revision would, but keeps that revision whole. The file is
-    /// rewritten if they were more than a quarter of it. The caller syncs the file, and marks it as compacted.
+    /// Removes the rows that a compaction after the newest revision would remove, but keeps all rows of that revision.
+    /// The file is defragmented if the removed rows were more than a quarter of it. The caller syncs the file, and
+    /// marks it as compacted.
     /// - Complexity: O(rows), and memory for a digest of each key that has several rows.
     package func removeReplacedRows(progress: Progress = { _, _ in }) throws {
         let size: Int64 = try disk.open(path, .read).size()
@@ -25,12 +26,12 @@ extension DatabaseFile {
         if removed > size / 4 { try defragment(progress: progress) }
     }
 
-    /// - Returns: their bytes.
+    /// Removes the replaced rows, from the newest to the oldest, and returns their total size in bytes.
     private func removeReplacedRows(of database: Database) throws -> Int {
         var replaced: Set<Digest> = []
         var bytes = 0
         var newest: Int64?
-        // The row that the walk back has come to; it is not removed yet.
+        // The row at which the backward scan continues in the next transaction. It has not been removed.
         var next: [UInt8]?
         repeat {
             var rows: [[UInt8]] = []
@@ -49,7 +50,8 @@ extension DatabaseFile {
                         guard row.revision.main != newest else { return false }
                         let key: Digest = Digest(value.bytes.extracting(stored.key))
                         let isNeeded: Bool = !row.isTombstone && !replaced.contains(key)
-                        // The row before a key's first version is a deletion, or there is none.
+                        // A key's first version replaces nothing: the key's previous row is a deletion, or there is
+                        // none.
                         if row.isTombstone || stored.version > 1 { replaced.insert(key) } else { replaced.remove(key) }
                         if !isNeeded { bytes += place.count + value.count }
                         return !isNeeded

@@ -6,13 +6,13 @@ internal import MartletMembership
 internal import MartletPlatformLinux
 internal import Platform
 
-/// What `snapshot status` prints.
+/// The summary of a snapshot file that `snapshot status` prints.
 package struct SnapshotStatus: Equatable {
-    /// CRC-32C of all names of buckets, keys and values.
+    /// The CRC-32C of all bucket names, keys and values.
     package var hash: UInt32 = 0
-    /// Of the newest row.
+    /// The revision of the newest row.
     package var revision: Int64 = 0
-    /// That exist at that revision.
+    /// The number of keys that exist at `revision`.
     package var keys: Int = 0
     package var bytes: Int64 = 0
     /// The storage version; empty before 3.6.
@@ -20,7 +20,8 @@ package struct SnapshotStatus: Equatable {
 }
 
 extension DatabaseFile {
-    /// Stands for a key in a set, in 16 bytes whatever its length.
+    /// A 16-byte hash of a key, which stands for the key in sets and dictionaries so that long keys take no extra
+    /// memory.
     package struct Digest: Hashable {
         private let halves: SIMD2<Int>
 
@@ -37,6 +38,7 @@ extension DatabaseFile {
         }
     }
 
+    /// Reads the whole file, and returns the summary for `snapshot status`.
     /// - Complexity: O(bytes), and memory for a digest of each key.
     package func status(progress: Progress = { _, _ in }) throws -> SnapshotStatus {
         let database: Database = try open()
@@ -77,13 +79,13 @@ extension DatabaseFile {
         return status
     }
 
-    /// The hash that a member with this file answers to `HashKV`.
+    /// Returns the hash that a member with this database would answer to `HashKV`.
     package func hashKV(revision: Int64) throws -> KeyValueHash {
         try withStore { try $0.hashKV(revision) }
     }
 
     /// Checks a snapshot's checksum, every page and every row.
-    /// - Returns: what was found, a line each.
+    /// - Returns: one line of text for the result of each check.
     package func check(progress: Progress = { _, _ in }) throws -> [String] {
         let snapshot: SnapshotReader = try SnapshotReader(path)
         if snapshot.hasChecksum { try snapshot.read(verifying: true, progress: progress) { _, _ in } }

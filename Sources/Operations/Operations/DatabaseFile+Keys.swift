@@ -6,8 +6,8 @@ package import MartletEtcdProto
 internal import SwiftProtobuf
 
 extension DatabaseFile {
-    /// The keys from `key` up to `end` as they are at the newest revision, in their order.
-    /// - Parameter end: as in a request: empty for one key, a zero byte for no end.
+    /// Returns the keys from `key` up to `end` with their values at the newest revision, sorted by key.
+    /// - Parameter end: the range's end as in a `Range` request: empty for one key, or a zero byte for no end.
     /// - Complexity: O(rows), and memory for the result.
     package func entries(from key: [UInt8], to end: [UInt8]) throws -> [Mvccpb_KeyValue] {
         let database: Database = try open()
@@ -29,7 +29,7 @@ extension DatabaseFile {
                 }
                 var bytes: [UInt8] = []
                 bytes.append(copying: value.bytes)
-                // The row of a bump has no key.
+                // The row that a revision bump writes has no key, and is left out.
                 rows[name] = row.isTombstone || name.isEmpty ? nil : bytes
                 return true
             }

@@ -6,14 +6,15 @@ internal import Platform
 internal import RaftCore
 
 extension DatabaseFile {
-    /// Where a data directory has its log, if the file is the database of one.
+    /// Returns the WAL directory of the data directory whose database is at `path`, or nil if the file is not in a data
+    /// directory.
     package static func logDirectory(beside path: String) -> String? {
         let absolute: String = LinuxDisk().absolutePath(path)
         return absolute.hasSuffix("/snap/db") ? absolute.dropLast("snap/db".count) + "wal" : nil
     }
 
-    /// A warning if the file is in a data directory whose log has changes that it lacks, as after a kill; nil
-    /// otherwise.
+    /// Returns a warning if the database is in a data directory whose WAL has changes that the database lacks, as after
+    /// a kill. Otherwise returns nil.
     package static func lagWarning(for path: String) -> String? {
         let disk: LinuxDisk = LinuxDisk()
         guard let log = logDirectory(beside: path) else { return nil }

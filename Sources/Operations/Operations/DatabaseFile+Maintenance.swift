@@ -11,7 +11,7 @@ internal import RaftCore
 extension DatabaseFile {
     private static let oldestSchema: SemanticVersion = SemanticVersion(major: 3, minor: 5)
 
-    /// Replaces the file by a dense copy with the same owner and permissions. An error loses no data.
+    /// Replaces the file by a compact copy with the same owner and permissions. No data is lost if this fails.
     package func defragment(progress: Progress = { _, _ in }) throws {
         let stepBytes: Int = 16 << 20
         let size: Int64 = try disk.open(path, .read).size()
@@ -19,7 +19,7 @@ extension DatabaseFile {
         defer { try? source.close() }
         let copy: DefragmentedCopy = try DefragmentedCopy(of: source, on: disk)
         do {
-            // Root may be the one who does this for the server's user.
+            // The copy gets the original's owner, because root may be running this command for the server's user.
             try disk.copyAccess(from: path, to: copy.path)
             var done: Int64 = 0
             while try !copy.step(bytes: stepBytes) {
@@ -31,15 +31,16 @@ extension DatabaseFile {
             if !(error is ReplaceableFile.Failure) { copy.discard() }
             throw error
         }
-        // Every page of the new file has been verified.
+        // Every page of the new file has been verified, so the member's marker for a damaged database can be removed.
         guard path.hasSuffix("/member/snap/db") else { return }
         var member: MemberConfiguration = MemberConfiguration()
         member.dataDirectory = String(path.dropLast("/member/snap/db".count))
         try? disk.remove(member.damageMarkerPath)
     }
 
-    /// Sets the storage version. From 3.5 to 3.7 nothing else of the file differs.
-    /// - Parameter force: also if the version is unknown, or the log has entries that it cannot read.
+    /// Sets the database's storage version. Nothing else in the file differs between 3.5 and 3.7.
+    /// - Parameter force: whether to proceed even if the version is unknown, or the WAL has entries that the target
+    ///   version cannot read.
     /// - Returns: notes for the operator.
     package func migrate(to target: SemanticVersion, walDirectory: String, force: Bool) throws -> [String] {
         let database: Database = try open(writing: true)
@@ -80,7 +81,8 @@ extension DatabaseFile {
         if max(current, target) > ServerVersion.etcd.majorMinor {
             return "cannot create migration plan: version \"\(max(current, target))\" is not supported"
         }
-        // The one kind of entry that 3.5 cannot read names the version that it needs.
+        // etcd 3.5 can read every kind of WAL entry except `downgradeVersionTest`, which names the version that it
+        // needs.
         var needed: SemanticVersion = oldestSchema
         let log: StoredLog = try StoredLog(walDirectory, after: nil)
         if let loss = log.loss { throw OperationError("\(loss)") }

@@ -5,20 +5,21 @@ internal import MartletPlatformLinux
 internal import MartletStreams
 internal import Platform
 
-/// Why an operation on files has not been carried out.
+/// The error for an operation on files that could not be carried out, with a message for the operator.
 package struct OperationError: Error, Equatable, CustomStringConvertible {
     package let description: String
 
     package init(_ description: String) { self.description = description }
 }
 
-/// Receives the bytes done, and all of them.
+/// A callback that reports the progress of a long operation: the bytes done so far, and the total.
 package typealias Progress = (_ done: Int64, _ total: Int64) -> Void
 
-/// A backend file that no server uses: that of a data directory, or a snapshot.
+/// A backend file that no server is using: the database of a data directory, or a snapshot. The offline commands
+/// inspect and change such files through this type.
 package struct DatabaseFile {
     package let path: String
-    /// How long to wait for another process to release it; zero for ever.
+    /// How long to wait for another process to release the file's lock. Zero means to wait forever.
     let lockTimeout: Duration
     let disk: LinuxDisk = LinuxDisk()
 
@@ -31,10 +32,10 @@ package struct DatabaseFile {
         self.init("\(directory)/member/snap/db", patience: patience)
     }
 
-    /// Address space for a file and its growth.
+    /// Returns how much address space to map for a file of `size` bytes, including its growth.
     package static func mapCapacity(for size: Int64) -> Int { max(64 << 30, Int(size) * 2) }
 
-    /// Checks every page.
+    /// Opens the database, which checks every page.
     package func open(writing: Bool = false) throws -> Database {
         let database: Database = try whenReleased { capacity in
             var options: Database.Options = Database.Options()
@@ -68,6 +69,7 @@ package struct DatabaseFile {
         }
     }
 
+    /// Calls `open` until the file is no longer locked by another process, or `lockTimeout` has passed.
     /// - Parameter open: returns nil while the file is locked.
     func whenReleased<Opened>(_ open: (_ mapCapacity: Int) throws -> Opened?) throws -> Opened {
         let clock: LinuxClock = LinuxClock()
@@ -88,7 +90,8 @@ package struct DatabaseFile {
 }
 
 extension Packing {
-    /// For readers that need the pages in place, and would call such a file damaged.
+    /// Throws a helpful error if the file is compressed or encrypted. Readers that access pages in place call this
+    /// first, because they would report such a file as damaged.
     static func refuse(_ path: String) throws {
         // On SMB a locked file cannot be read. The caller's own lock or read gives the better error.
         guard let packing = try? ofFile(path) else { return }

@@ -11,37 +11,39 @@ internal import MartletWAL
 internal import Platform
 internal import RaftCore
 
-/// Makes the data directory of one founder of a new cluster from a snapshot. Its IDs and rows are those that etcdutl
-/// gives, so each member may be restored by either tool.
+/// Creates the data directory of one initial member of a new cluster from a snapshot. Set the properties, and then call
+/// `run`. The IDs and rows are the same as etcdutl's, so each member may be restored by either tool.
 package struct Restore {
-    /// More revisions than clients can have seen beyond a backup.
+    /// The usual revision bump. It is more revisions than clients can have seen since a backup was made.
     package static let usualBump: UInt64 = 1_000_000_000
 
     package var name: String = "default"
     package var dataDirectory: String
     package var walDirectory: String?
-    /// As the server's flags have them.
+    /// The member's peer URLs. This property, `initialCluster` and `clusterToken` have the syntax of the server's
+    /// flags.
     package var peerURLs: String = "http://localhost:2380"
     package var initialCluster: String = "default=http://localhost:2380"
     package var clusterToken: String = "etcd-cluster"
     package var checksHash: Bool = true
     /// Whether a database that this version of Martlet would not open is refused.
     package var checksVersion: Bool = false
-    /// Added to the revision; all earlier ones are then compacted.
+    /// The amount to add to the snapshot's revision. If it is not 0, all earlier revisions are marked as compacted.
     package var revisionBump: UInt64 = 0
-    /// The revision that a bump leads to instead, if it exceeds both the bump and the snapshot's revision.
+    /// The revision to bump to instead, if it exceeds both `revisionBump` and the snapshot's revision.
     package var bumpTarget: Int64 = 0
-    /// Committed requests that the snapshot lacks, for the new log.
+    /// The committed requests that the snapshot lacks, which are written to the new WAL.
     var requests: [[UInt8]] = []
 
     private let disk: LinuxDisk = LinuxDisk()
 
     package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
 
-    /// The IDs in hexadecimal, and the revision after a bump.
+    /// The result of a restore: the new member and cluster IDs in hexadecimal, and the revision if it was bumped.
     package typealias Founded = (member: String, cluster: String, revision: Int64?)
 
-    /// After an error, or the end of the process, there is no data directory. The snapshot is only read.
+    /// Restores the snapshot file at `path`, which is only read. If this throws or the process is killed, there is no
+    /// data directory.
     @discardableResult package func run(from path: String, progress: Progress = { _, _ in }) throws -> Founded {
         let cluster: RaftCluster = try newCluster()
         let snapshot: SnapshotReader = try SnapshotReader(path)
@@ -52,7 +54,7 @@ package struct Restore {
         }
     }
 
-    /// The same for a snapshot that can be read only once, or is compressed or encrypted.
+    /// Restores a snapshot from a stream, for a snapshot that can be read only once, or is compressed or encrypted.
     package func run(from source: any ByteSource, named name: String, identities: [AgeIdentity]) throws -> Founded {
         let cluster: RaftCluster = try newCluster()
         return try build(from: name) { database in
@@ -80,8 +82,9 @@ package struct Restore {
         }
     }
 
+    /// Creates the data directory around the backend file that `fill` writes.
     /// - Parameters:
-    ///   - path: what errors call the source.
+    ///   - path: the name of the source in error messages.
     ///   - fill: writes and syncs the backend file at the path that it is given.
     package func build(from path: String, fill: (String) throws -> RaftCluster) throws -> Founded {
         let target: String = disk.absolutePath(dataDirectory)
@@ -111,7 +114,8 @@ package struct Restore {
         }
     }
 
-    /// - Parameter origin: added to the token.
+    /// Returns the membership and the IDs of the new cluster.
+    /// - Parameter origin: text that is appended to the cluster token, and so changes the IDs.
     package func newCluster(origin: String = "") throws -> RaftCluster {
         var settings: MemberConfiguration = MemberConfiguration()
         settings.name = name
@@ -121,7 +125,7 @@ package struct Restore {
         settings.peerURLs = advertised.map(\.description)
         settings.initialCluster = listed.map { FoundingMember(name: $0.name, peerURL: $0.url.description) }
         if !settings.advertisesAsListed {
-            // A name and an address may mean the same.
+            // Host names are resolved, because one flag may have a name where the other has its IP address.
             for url in advertised + listed.filter({ $0.name == name }).map(\.url)
             where !url.isUnixSocket && url.host != "localhost" && !IPAddress.isValid(url.host) {
                 guard let address = try? NameService.address(of: url.host) else { continue }
@@ -142,7 +146,8 @@ package struct Restore {
                 "snapshot missing hash but --skip-hash-check=false: \(snapshot.file.path) is cut short, or is a copy "
                     + "of a member's file")
         }
-        // A copy of a file that is being written would mix its versions.
+        // Takes the file's lock, because a copy of a database that a server is writing would mix pages of several
+        // commits.
         do throws(DiskError) { try snapshot.file.lock(.flock) } catch {
             guard error.reason == .locked else { return }
             throw OperationError("\(snapshot.file.path) is in use; stop the server, or use `snapshot save`")
@@ -156,8 +161,8 @@ package struct Restore {
         try file.close()
     }
 
-    /// Replaces the membership, and the position in the log.
-    /// - Returns: the revision after a bump.
+    /// Replaces the membership and the consistent index in the database by those of the new cluster.
+    /// - Returns: the new revision if it was bumped, and otherwise nil.
     private func adopt(_ path: String, by cluster: RaftCluster) throws -> Int64? {
         let database: Database = try DatabaseFile(path, patience: .zero).open(writing: true)
         defer { try? database.close() }
@@ -196,7 +201,8 @@ package struct Restore {
                 + "start its etcd, and \(ServerVersion.downgradeAdvice)")
     }
 
-    /// Counted from the newest row, as etcdutl does, although a compaction may have removed newer ones.
+    /// Returns the revision after the bump. As in etcdutl, the bump is added to the revision of the newest row,
+    /// although a compaction may have removed newer rows.
     private func bumpedRevision(of database: Database) throws -> Int64 {
         let version: ReadTransaction = try database.beginRead()
         defer { version.close() }
@@ -214,7 +220,7 @@ package struct Restore {
         if bumpTarget > max(newest, compacted), bumpTarget > revisionBump, bumpTarget <= RowKey.mainLimit / 2 {
             return bumpTarget
         }
-        // Half of the range is left for the cluster's life.
+        // Half of the range of revisions is left for the new cluster's writes.
         guard Int128(newest) + Int128(revisionBump) <= RowKey.mainLimit / 2 else {
             throw OperationError("--bump-revision is too large: the revision must stay below \(RowKey.mainLimit / 2)")
         }
@@ -225,7 +231,8 @@ package struct Restore {
         return newest + Int64(revisionBump)
     }
 
-    /// A log that adds the members, and a snapshot of raft behind these entries.
+    /// Writes the new member's WAL, whose first entries add the members, and a raft snapshot at the last of those
+    /// entries.
     private func writeLog(of cluster: RaftCluster, in directory: String, _ snapshots: String) throws {
         var entries: [Entry] = cluster.members.map {
             ConfChange(type: .addNode, nodeID: $0.id, context: Array($0.json.text.utf8)).entry

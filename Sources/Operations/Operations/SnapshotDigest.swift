@@ -1,6 +1,7 @@
 internal import Crypto
 
-/// Verifies a snapshot while it passes by: its last bytes are the SHA-256 of the others.
+/// Verifies a snapshot as it is streamed: its last 32 bytes must be the SHA-256 of the bytes before them. Call `update`
+/// for each piece, and then `verify`.
 package struct SnapshotDigest {
     package private(set) var byteCount: Int64 = 0
     private var hash: SHA256 = SHA256()

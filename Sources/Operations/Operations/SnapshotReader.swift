@@ -4,20 +4,20 @@ internal import MartletPlatformLinux
 internal import MartletStreams
 internal import Platform
 
-/// A snapshot as a server sends it: a backend file, and its SHA-256 behind it.
+/// Reads a snapshot file in the form that a server sends: a backend file, followed by its SHA-256.
 package struct SnapshotReader {
     private static let checksumBytes: Int = 32
     private static let blockBytes: Int = 1 << 20
 
     let file: any DiskFile
-    /// A backend file has whole sectors.
+    /// Whether the file ends with a SHA-256. The length shows this, because a backend file is a multiple of 512 bytes.
     let hasChecksum: Bool
-    /// Without the checksum.
+    /// The size of the backend file in bytes, without the checksum.
     package let size: Int64
 
     package init(_ path: String) throws { try self.init(LinuxDisk().open(path, .read)) }
 
-    /// For a file that is open already. On SMB its lock would keep a second descriptor from reading.
+    /// Reads from a file that is already open. On SMB, that file's lock would keep a second descriptor from reading.
     init(_ file: any DiskFile) throws {
         self.file = file
         let length: Int64 = try file.size()

@@ -6,7 +6,8 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// A snapshot that is being received. It replaces the file of its name only when it can be restored.
+/// Saves a snapshot as it is received. `append` writes to a temporary file, and `finish` replaces the file at `path`
+/// only after it has verified that the snapshot can be restored.
 package final class SnapshotWriter: Sendable {
     private let path: String
     private let file: any DiskFile
@@ -20,7 +21,7 @@ package final class SnapshotWriter: Sendable {
         do throws(DiskError) { try file.lock(.flock) } catch  where error.reason == .locked {
             throw OperationError("another process is saving \(path)")
         } catch {
-            // A network's file system may have no locks.
+            // Other errors are ignored, because a network file system may not support locks.
         }
         try file.truncate(to: 0)
     }
@@ -29,7 +30,7 @@ package final class SnapshotWriter: Sendable {
         try file.write(bytes.span.bytes, at: size.add(Int64(bytes.count), ordering: .relaxed).oldValue)
     }
 
-    /// Verifies what the file holds, and gives it its name.
+    /// Verifies the temporary file, and renames it to its final name.
     package func finish() throws {
         let written: SnapshotReader = try SnapshotReader(file)
         guard written.hasChecksum else { throw OperationError("sha256 checksum not found [bytes: \(written.size)]") }
@@ -37,7 +38,8 @@ package final class SnapshotWriter: Sendable {
         try verifyDatabase()
         try file.sync()
         isFinished.store(true, ordering: .relaxed)
-        // Another program may be reading the former snapshot. The mark must match none of the user's own files.
+        // Another program may be reading the previous snapshot. The marker file of `ReplaceableFile` must not have the
+        // name of one of the user's own files.
         do { try ReplaceableFile(path, on: LinuxDisk()).replace(by: file.path) } catch {
             guard (try? LinuxDisk().exists(file.path)) == true else { throw error }
             throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")
@@ -45,7 +47,8 @@ package final class SnapshotWriter: Sendable {
         try file.close()
     }
 
-    /// The SHA-256 only shows that the file is what the member has sent, and etcd sends damaged pages, too.
+    /// Checks the pages and records of the received database. The SHA-256 only shows that the file is what the member
+    /// has sent, and etcd also sends damaged pages.
     private func verifyDatabase() throws {
         let rows: RowCheck = RowCheck()
         let problem: String
@@ -61,7 +64,7 @@ package final class SnapshotWriter: Sendable {
         throw OperationError("the member has sent a damaged snapshot, and \(path) is unchanged: \(problem)")
     }
 
-    /// What is wrong apart from the rows that `RowCheck` has seen; nil if nothing.
+    /// Checks the records that `RowCheck` has not seen, and returns the first problem, or nil if there is none.
     private static func fault(of version: ReadTransaction) throws(BoltError) -> String? {
         for name in BackendBucket.shared {
             guard let bucket = try version.bucket(name.nameBytes) else {
@@ -81,13 +84,14 @@ package final class SnapshotWriter: Sendable {
         return nil
     }
 
-    /// Does nothing once `finish` has found the file whole.
+    /// Removes the temporary file, unless `finish` has verified it.
     package func discard() {
         if !isFinished.load(ordering: .relaxed) { try? LinuxDisk().remove(file.path) }
     }
 }
 
-/// Decodes the rows of a file while its pages are checked.
+/// Decodes the rows of the bucket `key` while the file's pages are checked, and records whether all are valid and in
+/// order.
 private final class RowCheck: OpeningReader {
     let bucket: [UInt8] = BackendBucket.key.nameBytes
     private(set) var areSound: Bool = true

@@ -3,24 +3,27 @@ internal import MartletMemberRuntime
 package import MartletPlatformLinux
 package import Platform
 
-/// A directory that is filled under another name and gets its own when it is complete.
+/// A directory that is filled under a temporary name, and gets its final name only when it is complete. Write to
+/// `path`, and then call `publish` or `discard`.
 ///
-/// One that exists may be a mount point, so it is filled in a directory inside it. What a killed process has left is
-/// removed by the next one.
+/// A target directory that already exists may be a mount point, so the temporary directory is then created inside it.
+/// If a process is killed, the next one removes its leftovers.
 struct StagedDirectory {
     private static let mark: String = MemberConfiguration.unfinishedRestore
 
-    /// Where to write.
+    /// The temporary directory that the caller writes to.
     let path: String
-    /// Holds `path` and, beside it, the lock: SMB renames no directory that has an open file.
+    /// The directory that contains `path` and the lock file. The lock file is outside `path`, because SMB cannot rename
+    /// a directory that has an open file.
     private let staging: String
     private let target: String
     private let isInside: Bool
-    /// Held while the directory is filled.
+    /// The lock file, which stays locked while the directory is filled, to keep other processes out.
     private let lock: any DiskFile
     private let disk: LinuxDisk = LinuxDisk()
 
-    /// - Parameter target: missing, or empty but for `lost+found`.
+    /// Creates and locks the temporary directory for `target`.
+    /// - Parameter target: the final directory. It must be missing, or empty except for `lost+found`.
     init(for target: String, flag: String) throws {
         self.target = target
         isInside = try disk.exists(target)
@@ -48,10 +51,11 @@ struct StagedDirectory {
         }
     }
 
-    /// The caller has synced and closed what it has written below `path`.
+    /// Moves the content to the target directory. The caller must have synced and closed what it has written below
+    /// `path`.
     func publish() throws {
         if isInside {
-            // A server looks for `member`, so that comes last.
+            // The directory `member` is moved last, because a server takes it as the sign of an existing member.
             let names: [String] = try disk.list(path)
             for name in names.filter({ $0 != "member" }) + names.filter({ $0 == "member" }) {
                 try disk.rename("\(path)/\(name)", to: "\(target)/\(name)")
@@ -60,7 +64,8 @@ struct StagedDirectory {
             try disk.syncDirectory(path)
             try disk.rename(path, to: target)
         }
-        // The mark keeps a server from founding an empty member, so it must not go before the content is durable.
+        // The staging directory keeps a server from bootstrapping an empty member, so it must not be removed before the
+        // content is durable.
         try disk.syncDirectory(parent(of: staging))
         try removeStaging()
         try disk.syncDirectory(parent(of: staging))
@@ -73,7 +78,8 @@ struct StagedDirectory {
     }
 
     private func removeStaging() throws(DiskError) {
-        // This fails once the lock is closed: the directory may be another process's then.
+        // This call throws if the lock file is closed already. The staging directory may then belong to another
+        // process.
         _ = try lock.size()
         try clear()
         // On NFS and SMB a removed file stays in its directory while it is open.
@@ -91,7 +97,8 @@ extension LinuxDisk {
         try syncDirectory(parent(of: path))
     }
 
-    /// Does not follow links: `remove` takes them like files.
+    /// Removes a file, or a directory with all its content. Symbolic links are removed like files, and are not
+    /// followed.
     package func removeTree(_ path: String) throws(DiskError) {
         do { try remove(path) } catch {
             guard error.reason == .directoryNotEmpty else { throw error }

@@ -6,14 +6,14 @@ internal import MartletWAL
 package import Platform
 internal import RaftCore
 
-/// The member that a data directory belongs to.
+/// The member and cluster that a data directory belongs to, read without starting a server.
 package struct StoredIdentity: Sendable {
     package let member: UInt64
     package let cluster: UInt64
-    /// Whether a restore or a recovery has made a cluster of one here, which has not had a leader yet.
+    /// Whether a restore or a recovery has created a single-member cluster here that has not had a leader yet.
     package let isNewClusterOfOne: Bool
 
-    /// From the head of the log. Nil without a log.
+    /// Reads the identity from the start of the WAL. Returns nil if the data directory has no WAL.
     package init?(dataDirectory: String, on disk: any Disk) throws {
         let directory: String = dataDirectory + "/member/wal"
         guard try WriteAheadLog.exists(on: disk, directory: directory),
@@ -34,19 +34,22 @@ package struct StoredIdentity: Sendable {
         throw OperationError("\(path) names no member")
     }
 
-    /// Whether the database has this member's removal, with which no server starts. No server may be running on it.
+    /// Whether the database records that this member was removed, in which case no server starts on it. Call this only
+    /// while no server is running in the directory.
     package func hasAppliedRemoval(dataDirectory: String, on disk: any Disk) -> Bool {
         ownRow(in: .membersRemoved, dataDirectory, on: disk) != nil
     }
 
-    /// This member's peer URLs in the database, which lags behind the log. Empty if it has none, or cannot be read.
+    /// Returns this member's peer URLs as stored in the database, which lags behind the WAL. The result is empty if the
+    /// database has none, or cannot be read.
     package func checkpointedPeerURLs(dataDirectory: String, on disk: any Disk) -> [String] {
         guard let row = ownRow(in: .members, dataDirectory, on: disk) else { return [] }
         return (try? ClusterMember(JSON.parse(row)))?.peerURLs ?? []
     }
 
     private func ownRow(in bucket: BackendBucket, _ dataDirectory: String, on disk: any Disk) -> [UInt8]? {
-        // A check of all pages would double the time of each start. Damage is for the server to repair or to report.
+        // The pages are not checked, because that would double the time of each start. The server repairs or reports
+        // any damage.
         var options: Database.Options = Database.Options()
         options.isSecondLook = true
         let path: String = DatabaseFile(inDirectory: dataDirectory, patience: .zero).path
@@ -58,10 +61,11 @@ package struct StoredIdentity: Sendable {
         return try? version.bucket(bucket.nameBytes)?.get(key)
     }
 
-    /// A restore writes a snapshot in term 1, and the first election begins term 2. So this reads only a few records.
+    /// Whether the WAL has a snapshot with one voter, and nothing after term 1. A restore writes its snapshot in term
+    /// 1, and the first election begins term 2, so this reads only a few records.
     private static func isNewClusterOfOne(_ reader: inout RecordReader) -> Bool {
         var isAlone: Bool = false
-        // Damage is for the server to repair or to report.
+        // Read errors are ignored here, because the server repairs or reports any damage.
         while let record = try? reader.next(), let content = try? reader.content(of: record, after: HardState()) {
             switch content {
             case .entry(let entry): if entry.term > Term(1) { return false }

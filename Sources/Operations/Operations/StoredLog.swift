@@ -5,23 +5,23 @@ internal import MartletWAL
 internal import Platform
 internal import RaftCore
 
-/// The end of a write-ahead log, read without a lock and without a change.
+/// The last entries and the state of a write-ahead log, read for offline commands without locking or changing it.
 struct StoredLog {
     private(set) var entries: [Entry] = []
     private(set) var hardState: HardState = HardState()
     private(set) var owner: WALMetadata?
     /// The snapshot with the highest index.
     private(set) var snapshot: WALSnapshot = WALSnapshot()
-    /// Of the last entry, whether it is kept or not.
+    /// The term and index of the WAL's last entry, whether or not `entries` includes it.
     private(set) var end: (term: Term, index: LogIndex) = (.zero, .zero)
-    /// The wanted entries that lie in or behind damage.
+    /// The requested entries that are lost because they lie in or after a damaged record, or nil if none are.
     private(set) var loss: LogLoss?
-    /// Whether the log ends inside a record. A crash does that to a write that was never acknowledged, but so does a
-    /// disk that loses the end of a file.
+    /// Whether the WAL ends in the middle of a record. A crash causes that for a write that was never acknowledged, but
+    /// so does a disk that loses the end of a file.
     private(set) var isTorn: Bool = false
 
-    /// Reads up to the first damage, and only the segments that may hold wanted entries.
-    /// - Parameter index: the entries behind it are kept; nil for those behind the last snapshot.
+    /// Reads the WAL up to its first damaged record, skipping the segments that cannot hold requested entries.
+    /// - Parameter index: the entries after this index are kept. If it is nil, those after the last snapshot are kept.
     init(_ directory: String, after index: LogIndex?) throws {
         let disk: LinuxDisk = LinuxDisk()
         let names: [SegmentName] = try WriteAheadLog.segmentNames(on: disk, directory)
@@ -35,7 +35,7 @@ struct StoredLog {
             while let record = try reader.next() {
                 switch try reader.content(of: record, after: hardState) {
                 case .entry(let entry):
-                    // It replaces those of a former leader.
+                    // An entry overwrites any entries at or after its index, which came from a former leader.
                     while let last = entries.last, last.index >= entry.index { entries.removeLast() }
                     if entry.index > index ?? .zero { entries.append(entry) }
                     end = (entry.term, entry.index)
@@ -50,14 +50,15 @@ struct StoredLog {
             if reader.offset == 0 { throw WALError.emptySegment(file: reader.fileName) }
         } catch let error as WALError {
             if case .disk = error { throw error }
-            // Nothing tells whose log it is, or what it held.
+            // If the damage comes before the metadata record, nothing shows whose WAL this is or what it held.
             guard owner != nil else { throw error }
             isDamaged = !error.isRepairable
             isTorn = error.isRepairable
         }
         let kept: LogIndex = max(end.index, snapshot.index, index ?? .zero)
         let hole: WALHole? = try WriteAheadLog.findHole(on: disk, directory: directory)
-        // A segment is named after the entry that follows those before it.
+        // A segment's name has the index that follows the earlier segments' entries, so it shows how far the WAL once
+        // went.
         let known: UInt64 = max(hole?.durableIndex.rawValue ?? 0, max(1, names[names.count - 1].index.rawValue) - 1)
         guard isDamaged || known > kept.rawValue else { return }
         isTorn = false
@@ -67,15 +68,15 @@ struct StoredLog {
     }
 }
 
-/// Entries that a log has lost, although they were durable and may have been acknowledged.
+/// Describes the entries that a damaged WAL has lost, although they were durable and may have been acknowledged.
 package struct LogLoss: CustomStringConvertible {
     package let first: UInt64
-    /// The log has reached at least this entry; nil if nothing shows how far it went.
+    /// An index that the WAL is known to have reached, or nil if nothing shows how far it went.
     package let last: UInt64?
     let file: String
     let offset: Int64
 
-    /// - Parameter first: of the entries that are meant.
+    /// Returns a phrase for messages that names the lost entries from index `first` on.
     package func entries(from first: UInt64) -> String {
         last.map { "the entries from \(first) to at least \($0)" } ?? "any entries from \(first) on"
     }

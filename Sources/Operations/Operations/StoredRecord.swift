@@ -6,18 +6,18 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMembership
 
-/// Judges the records of a database by their content. Pages that etcd wrote have no checksum, so nothing else shows
-/// their damage.
+/// Checks a database's records for damage by decoding them. Pages that etcd wrote have no checksum, so nothing else
+/// shows their damage.
 enum StoredRecord {
     /// The key in the bucket `auth` whose one byte says whether authentication is on.
     static let authenticationSwitch: [UInt8] = Array("authEnabled".utf8)
     private static let authenticationRevision: [UInt8] = Array("authRevision".utf8)
 
-    /// The fields of a row of the bucket `key`; nil if no server could have written it.
+    /// Decodes a row of the bucket `key`. Returns nil if no server could have written that row.
     static func row(key: Span<UInt8>, value: Span<UInt8>) -> (place: RowKey, fields: StoredKeyValue)? {
         guard let place = RowKey(key.bytes), let fields = try? StoredKeyValue(decoding: value) else { return nil }
         if place.isTombstone { return fields.key.isEmpty ? nil : (place, fields) }
-        // The row of a bump is empty.
+        // An empty value is valid, because a revision bump writes one.
         let isPossible: Bool =
             value.isEmpty
             || !fields.key.isEmpty && fields.modRevision == place.revision.main

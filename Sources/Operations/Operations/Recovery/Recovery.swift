@@ -10,14 +10,15 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import RaftCore
 
-/// Turns a survivor's directory into that of a new cluster of one. The new cluster has another ID, so it refuses the
-/// old members, and the survivor's files are kept as they were.
+/// Recovers from a lost quorum, by turning a surviving member's data directory into that of a new single-member
+/// cluster. The new cluster has another ID, so it refuses the old members. The survivor's files are kept unchanged
+/// under other names.
 package struct Recovery {
     package struct Outcome {
         package let founded: Restore.Founded
-        /// The survivor's last one, before a bump.
+        /// The survivor's last revision, before any revision bump.
         package let revision: Int64
-        /// Where the survivor's files are now.
+        /// The directories to which the survivor's original files were moved.
         package let copies: [String]
     }
 
@@ -36,10 +37,12 @@ package struct Recovery {
         peerURLs = survivor.peerURLs
     }
 
-    /// After an error the directory is as it was, or a server refuses it.
+    /// Runs the recovery. After an error, the data directory is either unchanged or in a state that a server refuses to
+    /// start in.
     package func run(progress: Progress = { _, _ in }) throws -> Outcome {
         let member: String = "\(survivor.directory)/member"
-        // The mount would move along with the old member, and cover the new log after the next boot.
+        // A mount point would move along with the old `member` directory, and would hide the new WAL after the next
+        // boot.
         if let mount = [member, member + "/wal"].first(where: disk.isMountPoint) {
             throw OperationError(
                 "\(mount) is a mount point: mount the log elsewhere and name it with --wal-dir, or recover a copy")
@@ -62,14 +65,16 @@ package struct Recovery {
             return cluster
         }
         for path in staged { try copyAccess(to: path) }
-        // A mount point cannot be renamed, nor a directory in one that the user may not write.
+        // The WAL directory cannot be renamed if it is a mount point, or if the user may not write its parent. In that
+        // case the new WAL stays inside it, and the files are replaced one by one.
         var isLogFixed: Bool = false
         if let inside = restore.walDirectory, let beside {
             try? disk.rename(inside, to: beside)
             isLogFixed = try disk.exists(inside)
         }
 
-        // Between the renames there is no member, and the mark keeps a server from founding an empty one.
+        // Between the renames there is no `member` directory. The marker keeps a server from bootstrapping an empty
+        // one.
         let mark: String = "\(survivor.directory)/\(MemberConfiguration.unfinishedRestore)"
         try move(restore.dataDirectory, to: mark)
         let suffix: String =
@@ -78,7 +83,8 @@ package struct Recovery {
         do { try move(member, to: member + suffix) } catch let error as DiskError
             where error.reason == .permissionDenied
         {
-            // SMB renames no directory that has an open file. For that reason it needs no lock against a server.
+            // SMB cannot rename a directory that has an open file. For the same reason, the lock is not needed there to
+            // keep a server out.
             survivor.release()
             try move(member, to: member + suffix)
         }
@@ -96,7 +102,8 @@ package struct Recovery {
         return Outcome(founded: founded, revision: revision, copies: copies)
     }
 
-    /// The new log is one file, so it takes its place at once.
+    /// Moves the WAL files in `log` to `copy`, and those in `staged` to `log`. The new WAL is a single file, so it
+    /// appears atomically.
     private func replaceFiles(of log: String, by staged: String, keepingThemIn copy: String) throws {
         try disk.createDirectories(copy)
         try disk.copyAccess(from: staged, to: copy)
@@ -108,9 +115,10 @@ package struct Recovery {
         try disk.removeTree(staged)
     }
 
-    /// They are applied here, not by the new member: behind a bump they would get other revisions, and transactions
-    /// that compare these would fail. Entries behind the log's commit index count, because that is written late.
-    /// - Returns: the revision behind them.
+    /// Applies the survivor's remaining WAL entries to the database at `path`. The new member cannot apply them itself:
+    /// after a revision bump they would get other revisions, and transactions that compare revisions would fail.
+    /// Entries after the WAL's commit index are included, because the commit index is written late.
+    /// - Returns: the revision after the last entry.
     private func applyEntries(to path: String) throws -> Int64 {
         let file: BackendFile = try DatabaseFile(path, patience: .zero).openBackend(writing: true)
         defer { try? file.close() }
@@ -138,7 +146,8 @@ package struct Recovery {
         return applier.store.currentRevision
     }
 
-    /// Root may be the one who does this for the server's user.
+    /// Gives `path` and everything in it the owner and permissions of the survivor's files, because root may be running
+    /// the recovery for the server's user.
     private func copyAccess(to path: String) throws {
         let names: [String]? = try? disk.list(path)
         try disk.copyAccess(from: names == nil ? survivor.database.path : "\(survivor.directory)/member", to: path)

@@ -9,39 +9,39 @@ internal import MartletWAL
 internal import Platform
 internal import RaftCore
 
-/// The data directory of a stopped member whose cluster has lost its quorum. No server can start in it while this
-/// exists.
+/// The data directory of a stopped member whose cluster has lost its quorum, opened as the input of a `Recovery`. This
+/// object locks the database, so no server can start in the directory while it exists.
 package final class Survivor {
     private static let blockBytes: Int = 1 << 20
 
     package let directory: String
     package let memberID: String
     package let clusterID: String
-    /// Empty if the membership does not say.
+    /// The member's name, or an empty string if the stored membership does not have it.
     package let name: String
     package let peerURLs: [String]
-    /// Of the last entry that it still has.
+    /// The term of the last entry that the member still has. `index` is that entry's index.
     package let term: UInt64
     package let index: UInt64
-    /// Nil unless its log is damaged.
+    /// The entries that the WAL has lost, or nil if the WAL is not damaged.
     package let loss: LogLoss?
-    /// Whether its log ends inside a record.
+    /// Whether the WAL ends in the middle of a record.
     package let isTorn: Bool
     package let isQuarantined: Bool
     package let isVoter: Bool
-    /// The number of voters of its cluster.
+    /// The number of voters in the member's cluster.
     package let voters: Int
-    /// All members but itself.
+    /// The other members of the cluster.
     package let others: [(id: String, name: String, peerURLs: [String])]
 
-    /// Nil if the log is in the data directory.
+    /// The separate WAL directory, or nil if the WAL is in the data directory.
     let walDirectory: String?
     let database: DatabaseFile
-    /// As the backend has it.
+    /// The membership as the backend stores it, without the changes in `entries`.
     let cluster: RaftCluster
     /// The entries that the backend lacks, committed or not.
     let entries: [Entry]
-    /// Nil after `release`.
+    /// The open, locked backend file, or nil after `release`.
     private var file: BackendFile?
 
     package init(_ directory: String, walDirectory: String?, patience: Duration) throws {
@@ -58,7 +58,8 @@ package final class Survivor {
         self.directory = directory
         self.walDirectory = logDirectory == usual ? nil : logDirectory
         database = DatabaseFile(inDirectory: directory, patience: patience)
-        // Nothing is written, but only a writer's lock keeps a second recovery out. A read-only copy can be compared.
+        // Nothing is written, but only a writer's lock keeps a second recovery out. A read-only copy is opened for
+        // reading, so that it can still be compared with other survivors.
         let file: BackendFile = try database.openBackend(writing: (try? disk.open(database.path, .readWrite)) != nil)
         self.file = file
         let backend: BufferedBackend = try BufferedBackend(try file.read())
@@ -66,7 +67,7 @@ package final class Survivor {
         loss = log.loss
         isTorn = log.isTorn
         guard let owner = log.owner else { throw OperationError("\(logDirectory) has no log") }
-        // Entries of an older term behind a leader's snapshot have been replaced by it.
+        // Entries of an older term that follow a leader's snapshot are dropped, because the snapshot has replaced them.
         entries = log.entries.filter { $0.index <= log.snapshot.index || $0.term >= log.snapshot.term }
         let covered: (Term, LogIndex) = (log.snapshot.term, log.snapshot.index)
         let end: (term: Term, index: LogIndex) = log.end < covered ? covered : log.end
@@ -89,7 +90,7 @@ package final class Survivor {
         name = own?.name ?? ""
         peerURLs = own?.peerURLs ?? []
         isVoter = replay.cluster.local?.isLearner == false
-        // A hole may lie before the backend's last entry.
+        // A damaged WAL may end before the backend's last applied entry, so the later of the two counts.
         term = (end.index < backend.consistentIndex ? max(end.term, backend.consistentTerm) : end.term).rawValue
         index = max(end.index, backend.consistentIndex).rawValue
         isQuarantined = try backend.get(MartletKey.quarantine, in: .martlet) != nil
@@ -111,7 +112,8 @@ package final class Survivor {
 
     deinit { release() }
 
-    /// Writes and syncs a copy of the backend file. It reads through the descriptor that has the lock, as SMB demands.
+    /// Writes and syncs a copy of the backend file. It reads through the descriptor that holds the lock, as SMB
+    /// requires.
     func copyDatabase(to path: String, progress: Progress) throws {
         guard let source = try file?.beginCopy(named: "recovery") else { preconditionFailure("a released survivor") }
         defer { source.close() }
@@ -128,7 +130,7 @@ package final class Survivor {
     /// Closes and unmaps the backend file, so a server can start in the directory again.
     func release() { try? file.take()?.close() }
 
-    /// The one that raft would elect: its log has every committed entry that any of them has.
+    /// Returns the survivor that raft would elect. Its log has every committed entry that any of the survivors has.
     package static func furthest(of survivors: [Survivor]) throws -> Survivor {
         guard Set(survivors.map(\.clusterID)).count == 1 else {
             let clusters: [String] = survivors.map { "\($0.directory) of \($0.clusterID)" }

@@ -8,26 +8,27 @@ internal import MartletPlatformLinux
 internal import RaftCore
 internal import SwiftProtobuf
 
-/// Applies the entries of a log to salvaged rows, as a server would.
+/// Applies WAL entries to the rows that were salvaged from a damaged database, as a server would.
 ///
-/// A transaction that compares a lost change can take another branch than it did, and then shifts the revisions of all
-/// later ones. The replay names the keys for which that may have happened.
+/// A transaction that compares a lost change can take another branch than it originally did, which then shifts the
+/// revisions of all later transactions. The replay collects the keys for which that may have happened.
 struct LogReplay {
-    /// How well the rows stand for the state to which the server had applied the entries.
+    /// How closely the salvaged rows match the state to which the server originally applied the entries.
     enum Basis {
         case whole
-        /// The lost rows are there as their damaged page shows them, and a few of their bytes are wrong.
+        /// The lost rows are present as they were read from their damaged page, so a few of their bytes are wrong.
         case approximate
         case incomplete
     }
 
     let basis: Basis
     private(set) var appliedEntries: Int = 0
-    /// The keys that transactions with a doubtful outcome change in either branch.
+    /// The keys that are changed in either branch of a transaction whose outcome may differ from the original one.
     private(set) var doubtfulKeys: Set<[UInt8]> = []
 
     init(on basis: Basis) { self.basis = basis }
 
+    /// Applies the normal entries among `entries` to `store`.
     /// - Parameter commit: writes the store's changes to its file.
     mutating func apply(_ entries: [Entry], to store: KeyValueStore, commit: () throws -> Void) throws {
         let cluster: RaftCluster = try RaftCluster(id: ClusterID(0), localID: .none, recoveringFrom: store.backend)
@@ -51,7 +52,8 @@ struct LogReplay {
         return request?.hasTxn == true ? request?.txn : nil
     }
 
-    /// Wrong bytes make a comparison fail that had held. Missing rows can turn it either way.
+    /// Adds a transaction's keys to `doubtfulKeys` if its outcome may differ from the original one. Wrong bytes can
+    /// only make a comparison fail that had succeeded, whereas missing rows can change it either way.
     private mutating func note(_ txn: Etcdserverpb_TxnRequest, result: Etcdserverpb_TxnResponse?) {
         guard txn.compare.isEmpty || basis == .approximate && result?.succeeded == true else {
             return doubt(txn.success + txn.failure)

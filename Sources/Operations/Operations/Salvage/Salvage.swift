@@ -10,11 +10,13 @@ internal import MartletWAL
 internal import Platform
 internal import RaftCore
 
-/// Writes a snapshot of all that can be read in a damaged database, and in the log behind it. The source is only read.
+/// Writes a snapshot of everything that can still be read from a damaged database and from the WAL entries after it.
+/// The source is only read.
 ///
-/// Clients have seen revisions and values that the snapshot lacks, so it has the bump of a restore in it.
+/// Clients have seen revisions and values that the snapshot lacks, so the snapshot includes a revision bump, as for a
+/// restore.
 package final class Salvage {
-    /// The time to live of a lease whose record is lost. Without a lease its keys would never end.
+    /// The TTL in seconds for a lease whose record is lost. Without a lease, its keys would never expire.
     package static let leaseSeconds: Int64 = 60
     private static let stepBytes: Int = 16 << 20
 
@@ -23,22 +25,25 @@ package final class Salvage {
     private let output: String
     private let disk: LinuxDisk = LinuxDisk()
     private var report: SalvageReport = SalvageReport()
-    /// The leases that any row names.
+    /// The IDs of the leases that any salvaged row refers to.
     private var leases: Set<Int64> = []
-    /// Rows as their damaged page shows them. They stand in for the lost ones while the log is replayed, so that its
-    /// entries get their revisions and its transactions their branches. The snapshot does not get them.
+    /// The row keys of the rows that were read from damaged pages. These rows stand in for the lost ones while the WAL
+    /// is replayed, so that entries get their original revisions and transactions take their original branches. They
+    /// are left out of the snapshot.
     private var standIns: [[UInt8]] = []
     private var basis: LogReplay.Basis = .whole
-    /// The database that becomes the snapshot.
+    /// The path of the temporary database that becomes the snapshot.
     private var workPath: String { output + ".rows" }
 
-    /// - Parameter walDirectory: nil if there is only the file.
+    /// Prepares a salvage of `source` into the snapshot file `output`.
+    /// - Parameter walDirectory: the member's WAL directory, or nil if there is only the database file.
     package init(_ source: DatabaseFile, walDirectory: String?, to output: String) {
         self.source = source
         self.walDirectory = walDirectory
         self.output = output
     }
 
+    /// Writes the snapshot, and returns a report of what was lost.
     /// - Complexity: O(size of the file), and memory for an index of its keys.
     package func run() throws -> SalvageReport {
         for path in [output, workPath] where try disk.exists(path) {
@@ -84,7 +89,8 @@ package final class Salvage {
 
     // MARK: Rows
 
-    /// - Returns: the last entry of the log whose effects the rows have; nil if that is lost.
+    /// Copies all readable records into `database`. Returns the index of the last WAL entry that was applied to them,
+    /// or nil if that index is lost.
     private func copyRows(of damaged: DamagedDatabase, to database: Database) throws -> LogIndex? {
         var transaction: WriteTransaction = try database.beginWrite()
         defer { transaction.rollback() }
@@ -116,9 +122,9 @@ package final class Salvage {
         return index.map { LogIndex(UInt64(bigEndianBytes: $0)) }
     }
 
-    /// The items that are rows of the bucket `key`. One that cannot be decoded is lost: a page of etcd's has no
-    /// checksum that would have shown the damage.
-    /// - Parameter gaps: for a leaf of unknown origin, the only ranges from which rows are taken.
+    /// Returns the items that are valid rows of the bucket `key`. An item that cannot be decoded is reported as lost:
+    /// etcd's pages have no checksum that would have shown the damage earlier.
+    /// - Parameter gaps: for a leaf page of unknown origin, the only key ranges from which rows are taken.
     private func rows(among items: SortedRun, within gaps: [DamagedDatabase.Gap]? = nil) -> SortedRun {
         var rows: SortedRun = SortedRun()
         for index in 0..<items.count {
@@ -137,7 +143,7 @@ package final class Salvage {
         return rows
     }
 
-    /// The items of another bucket that can be decoded. The others are lost.
+    /// Returns the items of a bucket other than `key` that can be decoded, and reports the rest as lost.
     private func records(among items: SortedRun, of bucket: BackendBucket) -> SortedRun {
         var records: SortedRun = SortedRun()
         for index in 0..<items.count {
@@ -183,7 +189,8 @@ package final class Salvage {
 
     // MARK: Authentication
 
-    /// Keeps the snapshot closed unless the rows prove that the cluster was open, and lets root in again.
+    /// Keeps authentication enabled in the snapshot unless the salvaged records prove that it was disabled. If it is
+    /// enabled and root's record is lost, root gets a new password.
     private func keepAuthentication(in database: Database) throws {
         let switchKey: [UInt8] = StoredRecord.authenticationSwitch
         let root: [UInt8] = AuthStore.rootUser
@@ -201,8 +208,8 @@ package final class Salvage {
         }
     }
 
-    /// Writes a random password beside the snapshot.
-    /// - Returns: its hash.
+    /// Generates a random password for root, and writes it to a file next to the snapshot.
+    /// - Returns: the password's bcrypt hash.
     private func newPassword() throws -> [UInt8] {
         func randomBytes() -> [UInt8] { (0..<16).map { _ in UInt8.random(in: 0 ... .max) } }
         let password: [UInt8] = Array(Hexadecimal.text(randomBytes()).utf8)
@@ -219,7 +226,8 @@ package final class Salvage {
 
     // MARK: The log
 
-    /// The entries that follow the rows without a gap. As in a recovery, those that may not be committed count, too.
+    /// Returns the WAL entries that follow `applied` without a gap. As in a recovery, entries that may not be committed
+    /// are included.
     private func readLog(after applied: LogIndex?) -> [Entry] {
         guard let walDirectory, let applied else {
             report.logProblem = applied == nil ? "the position in the log is lost" : "there is no log"
@@ -244,7 +252,8 @@ package final class Salvage {
         report.doubtfulKeys = replay.doubtfulKeys.sorted(by: precedes)
     }
 
-    /// Opens the rows as a server would, gives the keys of lost leases an end, and commits what `body` has changed.
+    /// Opens the salvaged rows as a server would, grants the lost leases again so that their keys expire, and commits
+    /// what `body` has changed.
     private func withStore(_ body: (KeyValueStore, _ commit: () throws -> Void) throws -> Void) throws {
         var options: BackendFile.Options = BackendFile.Options()
         options.syncs = false

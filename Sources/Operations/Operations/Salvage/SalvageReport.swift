@@ -1,29 +1,33 @@
-/// What a salvage has written, and what it could not.
+/// The result of a `Salvage`: what the snapshot contains, and what was lost.
 package struct SalvageReport: Sendable {
-    /// Records of one bucket that lay in or below a damaged page.
+    /// The lost records of one bucket, which were in or below a damaged page.
     package struct Loss: Sendable {
         package var bucket: String
         package var page: UInt64
         /// For the bucket `key`: the first and the last revision that may be missing; nil for no bound.
         package var revisions: (first: Int64?, last: Int64?) = (nil, nil)
-        /// The keys, users or roles that the damaged page still names. There may be more, and any may be misspelt.
+        /// The keys, users or roles whose names can still be read on the damaged page. More may be lost, and any name
+        /// may be corrupted.
         package var names: [[UInt8]] = []
-        /// Whether the rest of the file was searched for these rows, which may find some that had been compacted.
+        /// Whether the rest of the file was searched for these rows. The search may also find rows that had been
+        /// compacted.
         package var wasSearched: Bool = false
     }
 
     package var losses: [Loss] = []
-    /// Whether the file's last commit could not be read, and no log had its changes.
+    /// Whether the file's last commit could not be read, and no WAL had its changes.
     package var lacksLastCommit: Bool = false
-    /// Entries of the log that were applied to the rows.
+    /// The number of WAL entries that were applied to the salvaged rows.
     package var replayedEntries: Int = 0
-    /// The keys of replayed transactions that may have taken another branch than they did, for lack of the lost rows.
+    /// The keys of replayed transactions that may have taken another branch than they originally did, because rows are
+    /// lost.
     package var doubtfulKeys: [[UInt8]] = []
-    /// Why changes behind the file's last commit may be missing; nil if the log had them all.
+    /// The reason why changes after the file's last commit may be missing, or nil if the WAL had them all.
     package var logProblem: String?
-    /// Leases that keys are attached to and whose records were lost. They have got ``Salvage/leaseSeconds``.
+    /// The number of leases that keys are attached to and whose records were lost. They were granted again with a TTL
+    /// of ``Salvage/leaseSeconds``.
     package var renewedLeases: Int = 0
-    /// Whether authentication was turned on, because it is unknown whether it was.
+    /// Whether the salvage enabled authentication, because the record of whether it was enabled is lost.
     package var enabledAuthentication: Bool = false
     /// The file with root's new password, if root's record was lost.
     package var passwordFile: String?

@@ -38,8 +38,8 @@ package final class SnapshotWriter: Sendable {
         try verifyDatabase()
         try file.sync()
         isFinished.store(true, ordering: .relaxed)
-        // Another program may be reading the previous snapshot. The marker file of `ReplaceableFile` must not have the
-        // name of one of the user's own files.
+        // Another program may be reading the previous snapshot, so `ReplaceableFile` may set it aside first. The name
+        // that it uses for that must not match any of the user's own files.
         do { try ReplaceableFile(path, on: LinuxDisk()).replace(by: file.path) } catch {
             guard (try? LinuxDisk().exists(file.path)) == true else { throw error }
             throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")

@@ -64,7 +64,10 @@ public struct AuthStore: Sendable {
             roles[row.key] = role
         }
         for row in try backend.items(in: .auth) {
-            if row.key == Self.enabledKey { (isEnabled, hasStoredSwitch) = (row.value == [1], true) }
+            if row.key == Self.enabledKey {
+                isEnabled = row.value == [1]
+                hasStoredSwitch = true
+            }
             if row.key == Self.revisionKey {
                 guard row.value.count == 8 else {
                     throw .malformedRow(bucket: "auth", key: row.key, reason: "not 8 bytes")

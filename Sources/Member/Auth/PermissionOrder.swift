@@ -24,8 +24,10 @@ package struct PermissionOrder {
     private func isBefore(_ a: Int, _ b: Int) -> Bool { precedes(items[a].key, items[b].key) }
 
     private mutating func sort(_ whole: Range<Int>, unevenSplits: Int) {
-        var (run, unevenSplits): (Range<Int>, Int) = (whole, unevenSplits)
-        var (wasEven, wasInOrder): (Bool, Bool) = (true, true)
+        var run = whole
+        var unevenSplits = unevenSplits
+        var wasEven = true
+        var wasInOrder = true
         while run.count > Self.longestInsertion {
             if unevenSplits == 0 { return sortAsHeap(run) }
             if !wasEven {
@@ -36,9 +38,10 @@ package struct PermissionOrder {
             // All twelve comparisons have found descending order.
             if inversions == 12 {
                 items[run].reverse()
-                (pivot, inversions) = (run.upperBound - 1 - (pivot - run.lowerBound), 0)
+                pivot = run.upperBound - 1 - (pivot - run.lowerBound)
+                inversions = 0
             }
-            if wasEven, wasInOrder, inversions == 0, mend(run) { return }
+            if wasEven, wasInOrder, inversions == 0, sortIfNearlySorted(run) { return }
             let repeatsPivot: Bool = run.lowerBound > 0 && !isBefore(run.lowerBound - 1, pivot)
             items.swapAt(run.lowerBound, pivot)
             let (end, isUnchanged): (Int, Bool) = partition(run, withEqualFirst: repeatsPivot)
@@ -47,8 +50,10 @@ package struct PermissionOrder {
                 continue
             }
             items.swapAt(run.lowerBound, end - 1)
-            let (low, high): (Range<Int>, Range<Int>) = (run.lowerBound..<end - 1, end..<run.upperBound)
-            (wasEven, wasInOrder) = (min(low.count, high.count + 1) >= run.count / 8, isUnchanged)
+            let low = run.lowerBound..<end - 1
+            let high = end..<run.upperBound
+            wasEven = min(low.count, high.count + 1) >= run.count / 8
+            wasInOrder = isUnchanged
             sort(low.count <= high.count ? low : high, unevenSplits: unevenSplits)
             run = low.count <= high.count ? high : low
         }
@@ -81,7 +86,7 @@ package struct PermissionOrder {
 
     /// Sorts a run that has at most a few items out of place.
     /// - Returns: false if it has more.
-    private mutating func mend(_ run: Range<Int>) -> Bool {
+    private mutating func sortIfNearlySorted(_ run: Range<Int>) -> Bool {
         var next: Int = run.lowerBound + 1
         for _ in 0..<5 {
             while next < run.upperBound, !isBefore(next, next - 1) { next += 1 }
@@ -103,13 +108,17 @@ package struct PermissionOrder {
         func isLow(_ index: Int) -> Bool {
             withEqualFirst ? !isBefore(run.lowerBound, index) : isBefore(index, run.lowerBound)
         }
-        var (low, high, isUnchanged): (Int, Int, Bool) = (run.lowerBound + 1, run.upperBound - 1, true)
+        var low = run.lowerBound + 1
+        var high = run.upperBound - 1
+        var isUnchanged = true
         while true {
             while low <= high, isLow(low) { low += 1 }
             while low <= high, !isLow(high) { high -= 1 }
             if low > high { return (low, isUnchanged) }
             items.swapAt(low, high)
-            (low, high, isUnchanged) = (low + 1, high - 1, false)
+            low += 1
+            high -= 1
+            isUnchanged = false
         }
     }
 

@@ -52,7 +52,8 @@ struct PermissionTree: Sendable {
         guard nodes[parent].isRed, nodes[parent].children.contains(where: isRed) else { return top }
         nodes[top].isRed = true
         if let uncle = nodes[top].children[1 - side], nodes[uncle].isRed {
-            (nodes[parent].isRed, nodes[uncle].isRed) = (false, false)
+            nodes[parent].isRed = false
+            nodes[uncle].isRed = false
             return top
         }
         if let inner = nodes[parent].children[1 - side], nodes[inner].isRed {

@@ -17,10 +17,12 @@ struct Rights: Sendable {
         func ranges(_ isCounted: (Permission) -> Bool) -> [KeyRange] {
             permissions.filter(isCounted).map { KeyRange(key: $0.key, rangeEnd: $0.rangeEnd) }
         }
-        let (readable, writable) = (ranges(\.kind.allowsReads), ranges(\.kind.allowsWrites))
+        let readable = ranges(\.kind.allowsReads)
+        let writable = ranges(\.kind.allowsWrites)
         reads = KeyRangeSet(readable)
         writes = KeyRangeSet(writable)
-        (readTree, writeTree) = (PermissionTree(readable), PermissionTree(writable))
+        readTree = PermissionTree(readable)
+        writeTree = PermissionTree(writable)
     }
 
     func mayRead(_ range: KeyRange) -> Bool { isRoot || reads.covers(range) && !readTree.refuses(range) }

@@ -24,7 +24,7 @@ public struct SimpleTokens: Sendable {
     }
 
     /// The interval between searches for expired tokens.
-    private static let sweepInterval: Duration = .seconds(1)
+    private static let expiryScanInterval: Duration = .seconds(1)
 
     /// By the token with its own index.
     private var holders: [String: Holder] = [:]
@@ -32,13 +32,14 @@ public struct SimpleTokens: Sendable {
     private var twins: [String: String] = [:]
     /// The key of the last login, even if it has ended.
     private var newest: String?
-    private var nextSweep: Instant?
+    private var nextExpiryScan: Instant?
 
     public var count: Int { holders.count }
 
     /// - Returns: the whole token. O(1).
     mutating func assign(prefix: String, index: UInt64, to user: [UInt8], form: Form) -> String {
-        let (token, twin) = ("\(prefix).\(index)", "\(prefix).\(index - 1)")
+        let token = "\(prefix).\(index)"
+        let twin = "\(prefix).\(index - 1)"
         holders[token] = Holder(user: user, twin: twin)
         twins[twin] = token
         newest = token
@@ -56,8 +57,8 @@ public struct SimpleTokens: Sendable {
 
     /// Removes expired tokens. O(1), and O(tokens) once a second.
     mutating func expire(at now: Instant, timeToLive: Duration) {
-        if let nextSweep, now < nextSweep { return }
-        nextSweep = now + Self.sweepInterval
+        if let nextExpiryScan, now < nextExpiryScan { return }
+        nextExpiryScan = now + Self.expiryScanInterval
         for slot in holders.values.indices where holders.values[slot].expires == nil {
             holders.values[slot].expires = now + timeToLive
         }

@@ -159,12 +159,12 @@ public final class BackendFile: Sendable {
     ///
     /// In a damaged file it leaves a compaction undone, whose old rows are the most likely to lie in the damaged page.
     /// The file then has all of the history, and a compaction that is scheduled and not finished.
-    func commit(_ changes: BackendChanges, room: Int = 0) throws(BackendError) -> CommitResult {
+    func commit(_ changes: BackendChanges, headroom: Int = 0) throws(BackendError) -> CommitResult {
         try load(changes.removedRows)
         let wasDamaged: Bool = database.damage != nil
-        do { try write(changes, room: room, compacts: !wasDamaged) { _ in .all } } catch {
+        do { try write(changes, headroom: headroom, compacts: !wasDamaged) { _ in .all } } catch {
             guard case .damaged = error, !wasDamaged else { throw error }
-            try write(changes, room: room, compacts: false) { _ in .all }
+            try write(changes, headroom: headroom, compacts: false) { _ in .all }
         }
         return CommitResult(version: try read())
     }
@@ -194,7 +194,7 @@ public final class BackendFile: Sendable {
     ///   - room: see ``BufferedBackend/room``.
     ///   - compacts: whether the rows that a compaction has removed are removed, or left out, here too.
     func write(
-        _ changes: BackendChanges, room: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
+        _ changes: BackendChanges, headroom: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
     ) throws(BackendError) {
         precondition(changes.tables[BackendBucket.key.rawValue].isEmpty, "changes of bucket key would be lost")
         if let last = changes.removedRows.last, let first = changes.rows.rows.first {
@@ -202,7 +202,7 @@ public final class BackendFile: Sendable {
         }
         do throws(BoltError) {
             let transaction = try database.beginWrite()
-            transaction.keepRoom(room)
+            transaction.keepRoom(headroom)
             do throws(BoltError) {
                 if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
@@ -245,7 +245,8 @@ public final class BackendFile: Sendable {
 extension RowBuffer {
     /// The rows in the form that `putSorted` requires, without a copy of their values.
     fileprivate func run(withRemoved: Bool) -> SortedRun {
-        var (keys, items): ([UInt8], [SortedRun.Item]) = ([], [])
+        var keys: [UInt8] = []
+        var items: [SortedRun.Item] = []
         keys.reserveCapacity(rows.count * (RowKey.size + 1))
         items.reserveCapacity(rows.count)
         for position in rows.indices where withRemoved || !rows[position].isRemoved {
@@ -272,6 +273,6 @@ extension BackendChanges {
 extension CommitBatch {
     /// Writes the batch as one transaction. Blocks; call it on the backend's thread.
     public func write(to file: BackendFile) throws(BackendError) -> CommitResult {
-        try file.commit(changes, room: room)
+        try file.commit(changes, headroom: headroom)
     }
 }

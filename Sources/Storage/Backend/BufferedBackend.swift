@@ -47,7 +47,7 @@ public final class BufferedBackend {
     /// Free bytes that the file keeps when it shrinks, because they will be filled again.
     package var room: Int = 0
     /// The room that the last batch has passed to the file.
-    private var frozenRoom: Int = 0
+    private var frozenHeadroom: Int = 0
     /// The removals of rows after which a commit is due.
     package var removalLimit: Int = .max
     /// Commits so far.
@@ -144,7 +144,7 @@ public final class BufferedBackend {
     }
 
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
-    public var isReclaiming: Bool { stored.statistics.hasReclaimWork || room < frozenRoom }
+    public var isReclaiming: Bool { stored.statistics.hasReclaimWork || room < frozenHeadroom }
     /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been
     /// applied there is such a commit even without changes, because the consistent index has moved.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }
@@ -173,16 +173,16 @@ public final class BufferedBackend {
                 term.append(bigEndian: consistentTerm.rawValue)
                 pending.set(.put(term), for: MetaKey.term, in: .meta)
             }
-            if let window = effects.encoded(at: consistentIndex) {
-                pending.set(.put(window), for: MartletKey.effectsHash, in: .martlet)
+            if let checksum = effects.encoded(at: consistentIndex) {
+                pending.set(.put(checksum), for: MartletKey.effectsHash, in: .martlet)
             }
         }
         swap(&pending, &frozen)
         precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
-        frozenRoom = room
-        return CommitBatch(changes: frozen, room: room)
+        frozenHeadroom = room
+        return CommitBatch(changes: frozen, headroom: room)
     }
 
     /// Switches reads to another view or copy of the last committed version.

@@ -1,7 +1,7 @@
 /// The contents of one commit: rows and applied index together. Created by `BufferedBackend.freeze()`.
 public struct CommitBatch: Sendable {
     let changes: BackendChanges
-    let room: Int
+    let headroom: Int
 
     /// Puts and deletes in the batch.
     public var operations: Int { changes.operations }

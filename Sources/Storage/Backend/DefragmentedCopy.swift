@@ -68,7 +68,8 @@ public final class DefragmentedCopy {
         _ name: [UInt8], from version: ReadTransaction, to transaction: WriteTransaction, bytes: Int
     ) throws(BoltError) -> Int {
         guard var cursor = try version.bucket(name)?.cursor() else { throw .bucketNotFound }
-        var (block, items): ([UInt8], [SortedRun.Item]) = ([], [])
+        var block: [UInt8] = []
+        var items: [SortedRun.Item] = []
         var hasItem: Bool = try cursor.seek(position.map { $0.last + [0] } ?? [0])
         while hasItem, block.count < (items.count < Self.fewestItems ? Self.longestStretch * bytes : bytes) {
             guard !cursor.isBucket else { throw .incompatibleValue }

@@ -53,7 +53,8 @@ public struct RowKey: Hashable, Comparable, Sendable {
     /// The row key of a revision that is not a tombstone, without a heap allocation.
     static func bytes(of revision: Revision) -> InlineArray<17, UInt8> {
         var bytes = InlineArray<17, UInt8>(repeating: separator)
-        let (main, sub) = (UInt64(bitPattern: revision.main), UInt64(bitPattern: revision.sub))
+        let main = UInt64(bitPattern: revision.main)
+        let sub = UInt64(bitPattern: revision.sub)
         for i in 0..<8 {
             let shift = UInt64(56 - 8 * i)
             bytes[i] = UInt8(truncatingIfNeeded: main >> shift)

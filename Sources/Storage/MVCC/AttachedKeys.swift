@@ -59,7 +59,8 @@ package struct AttachedKeys: Sendable {
         }
         chunks[chunk].insert(entry, at: slot)
         guard chunks[chunk].count > chunkCapacity else { return }
-        let (whole, half): ([Entry], Int) = (chunks[chunk], chunkCapacity / 2)
+        let whole = chunks[chunk]
+        let half = chunkCapacity / 2
         chunks.replaceSubrange(chunk...chunk, with: [Array(whole[..<half]), Array(whole[half...])])
     }
 
@@ -91,7 +92,8 @@ package struct AttachedKeys: Sendable {
 
 /// The number of elements for which `isBefore` holds. They must precede all others. O(log n).
 package func partitionPoint<Element>(of elements: [Element], _ isBefore: (Element) -> Bool) -> Int {
-    var (low, high): (Int, Int) = (0, elements.count)
+    var low = 0
+    var high = elements.count
     while low < high {
         let middle: Int = (low + high) / 2
         if isBefore(elements[middle]) { low = middle + 1 } else { high = middle }

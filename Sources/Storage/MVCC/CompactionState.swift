@@ -46,7 +46,12 @@ struct CompactionState: Sendable {
 
     mutating func start(_ task: CompactionTask) {
         precondition(task.previous < task.revision, "compaction at \(task.revision) after \(task.previous)")
-        if running == nil { (running, finished) = (task, task.previous) } else { waiting = task }
+        if running == nil {
+            running = task
+            finished = task.previous
+        } else {
+            waiting = task
+        }
     }
 
     mutating func update(_ task: CompactionTask) {

@@ -9,7 +9,8 @@ extension KeyIndex {
     mutating func compact(at revision: Int64, from start: [UInt8], limit: Int, dropping rows: inout DroppedRows)
         -> [UInt8]?
     {
-        var (next, visited): ([UInt8]?, Int) = (start, 0)
+        var next: [UInt8]? = start
+        var visited = 0
         while let key = next, visited < limit {
             guard let (path, leaf) = firstLeafWithHistory(from: key) else { return nil }
             // Read before the leaf changes: the next leaf may be merged into this one.

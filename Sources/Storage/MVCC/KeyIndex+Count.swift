@@ -105,7 +105,8 @@ extension KeyIndex {
         let last: Int = holdsEnd ? child(of: node, for: end) : branches[node].children.count - 1
         for number in first...last {
             let child: Int = branches[node].children[number]
-            let (hasStart, hasEnd): (Bool, Bool) = (holdsStart && number == first, holdsEnd && number == last)
+            let hasStart = holdsStart && number == first
+            let hasEnd = holdsEnd && number == last
             if !hasStart, !hasEnd, let keys = tally(of: child, level: level - 1).count(at: count.revision) {
                 count.budget.visit()
                 count.keys += keys

@@ -87,8 +87,13 @@ extension KeyValueStore {
     private func hashRows(_ task: inout CompactionTask, from start: Revision, limit: Int) throws(StoreError)
         -> Revision?
     {
-        var (next, left, hash): (Revision?, Int, KeyValueHash.Accumulator) = (nil, limit, task.hash)
-        let (index, revision, previous, keepsAny) = (index, task.revision, task.previous, task.keepsAny)
+        var next: Revision?
+        var left = limit
+        var hash = task.hash
+        let index = index
+        let revision = task.revision
+        let previous = task.previous
+        let keepsAny = task.keepsAny
         do throws(BackendError) {
             try backend.forEachRow(from: start, through: revision) { (row, value) throws(BackendError) -> Bool in
                 guard left > 0 else {
@@ -116,7 +121,7 @@ extension KeyValueStore {
     private func removeRows(before end: Revision, limit: Int) throws(StoreError) -> Bool {
         for _ in 0..<limit {
             guard let row = droppedRows.popFirst(before: end) else { return true }
-            if let surveyed = ledger?.next, row.revision < surveyed { try discharge(row) }
+            if let scanned = ledger?.next, row.revision < scanned { try discharge(row) }
             backend.removeRow(row)
             counters.compactedRows += 1
         }

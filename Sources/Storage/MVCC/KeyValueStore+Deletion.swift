@@ -18,7 +18,10 @@ struct RangeDeletion {
     /// Where it continues; nil at its start.
     fileprivate var next: [UInt8]?
 
-    init(_ command: DeleteRangeCommand, sees: Revision) { (self.command, self.sees) = (command, sees) }
+    init(_ command: DeleteRangeCommand, sees: Revision) {
+        self.command = command
+        self.sees = sees
+    }
 }
 
 // Deletions, which may take many calls. Their revision is published with the last one, so readers see all or none.
@@ -30,7 +33,8 @@ extension KeyValueStore {
     /// - Returns: as the call that began the write.
     package func continueWrite(_ budget: inout ReadBudget, into out: inout [UInt8]) throws(StoreError) -> ReadRun? {
         guard let (write, made) = unfinished.take() else { preconditionFailure("no write is unfinished") }
-        (changes, backend.isInsideRevision) = (made, false)
+        changes = made
+        backend.isInsideRevision = false
         switch write {
         case .deleteRange(let deletion, let bytes, let header):
             return try deleteRange(deletion, in: bytes, header: header, &budget, into: &out)
@@ -75,7 +79,9 @@ extension KeyValueStore {
     /// - Returns: whether the range is done.
     func delete(_ deletion: inout RangeDeletion, in bytes: [UInt8], _ budget: inout ReadBudget) -> Bool {
         let start: ArraySlice<UInt8> = deletion.next?[...] ?? bytes[deletion.command.key]
-        var (positions, next, isFirst): ([KeyIndex.Position], [UInt8]?, Bool) = ([], nil, true)
+        var positions: [KeyIndex.Position] = []
+        var next: [UInt8]?
+        var isFirst = true
         index.forEachRun(from: start.span.bytes, to: bytes.span.bytes.extracting(deletion.command.rangeEnd)) {
             leaf, slots in
             for slot in slots {
@@ -96,7 +102,8 @@ extension KeyValueStore {
             }
             deleteRow(at: position)
         }
-        (deletion.count, deletion.next) = (deletion.count + positions.count, next)
+        deletion.count += positions.count
+        deletion.next = next
         if next == nil { counters.deletes += 1 }
         return next == nil
     }

@@ -25,7 +25,8 @@ extension KeyValueStore {
         var left = limit
         var stopped: Revision?
         // Moved out of the caller's variable, so that the arrays are changed in place.
-        var (bytes, events) = ([UInt8](), [EventBatch.Event]())
+        var bytes = [UInt8]()
+        var events = [EventBatch.Event]()
         swap(&bytes, &batch.bytes)
         swap(&events, &batch.events)
         defer {

@@ -60,7 +60,10 @@ extension KeyValueStore {
         var next: Revision?
         var left = limit
         var hash = run.hash
-        let (index, last, compactRevision, keepsAny) = (index, run.last, run.compactRevision, run.keepsAny)
+        let index = index
+        let last = run.last
+        let compactRevision = run.compactRevision
+        let keepsAny = run.keepsAny
         do throws(BackendError) {
             try backend.forEachRow(from: run.next, through: last) { (row, value) throws(BackendError) -> Bool in
                 guard left > 0 else {

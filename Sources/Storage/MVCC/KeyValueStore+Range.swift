@@ -43,7 +43,10 @@ struct RangeWalk: Sendable {
     /// Begins a range whose results are sent in several messages.
     init(streaming command: RangeCommand, at revision: Revision) {
         self.init(command, at: revision)
-        if !command.countOnly, !command.rangeEnd.isEmpty { (counting, onlyCounts) = (.ahead, true) }
+        if !command.countOnly, !command.rangeEnd.isEmpty {
+            counting = .ahead
+            onlyCounts = true
+        }
     }
 
     /// The number of results, if the keys have been counted ahead.
@@ -115,7 +118,7 @@ extension KeyValueStore {
             header.append(to: &out)
             if command.rangeEnd.isEmpty, !command.hasFilter, !command.countOnly {
                 try appendOne(command, request.span.bytes.extracting(command.key), at: revision, &budget, into: &out)
-                guard ReadBudget.overflows(out.count - start, window: budget.window) else { return nil }
+                guard ReadBudget.overflows(out.count - start, partSize: budget.partSize) else { return nil }
                 defer { out.removeSubrange(start...) }
                 var unsorted: RangeCommand = command
                 unsorted.sortOrder = .unknown
@@ -123,10 +126,10 @@ extension KeyValueStore {
                     request, header, unsorted, ended: RangeWalk(unsorted, at: revision), bytes: out.count - start)
             }
             var walk = RangeWalk(command, at: revision)
-            budget.room = budget.window
-            defer { budget.room = .max }
+            budget.responseCapacity = budget.partSize
+            defer { budget.responseCapacity = .max }
             let isComplete: Bool = try appendNext(&walk, command, in: request, &budget, into: &out)
-            if isComplete, !ReadBudget.overflows(out.count - start, window: budget.window) { return nil }
+            if isComplete, !ReadBudget.overflows(out.count - start, partSize: budget.partSize) { return nil }
             defer { out.removeSubrange(start...) }
             return isComplete
                 ? ReadRun(request, header, command, ended: walk, bytes: out.count - start)
@@ -227,8 +230,12 @@ extension KeyValueStore {
         let limit = command.resultLimit
         let hasFilter = command.hasFilter
         let lastResult: Int = walk.resultCount(of: command) ?? .max
-        var (admitted, measured): (Int, Int?) = (walk.admitted, walk.measured)
-        defer { (walk.admitted, walk.measured) = (admitted, measured) }
+        var admitted = walk.admitted
+        var measured: Int? = walk.measured
+        defer {
+            walk.admitted = admitted
+            walk.measured = measured
+        }
         return try visitNext(&walk, command, in: request, &budget) {
             (visible, position, _, budget) throws(StoreError) in
             if hasFilter {

@@ -31,8 +31,13 @@ public final class RangeCursor: Sendable {
         partBytes: Int = 0, left: Int? = nil, pin: RevisionPin? = nil
     ) {
         precondition(left == nil || pin != nil, "a unary response needs its history")
-        (self.request, self.header, self.response, self.position) = (request, header, response, position)
-        (self.partBytes, self.left, self.pin) = (partBytes, left, pin)
+        self.request = request
+        self.header = header
+        self.response = response
+        self.position = position
+        self.partBytes = partBytes
+        self.left = left
+        self.pin = pin
     }
 
     /// Before the first result of a range.
@@ -68,12 +73,14 @@ public final class RangeCursor: Sendable {
     ///   - fields: advances the position, and appends what it finds.
     /// - Returns: the position of the next part; nil after the last one.
     func appendPart(
-        header: ResponseHeader, window: Int, into out: inout [UInt8],
+        header: ResponseHeader, partSize: Int, into out: inout [UInt8],
         fields: (inout ResponseParts.Position, inout [UInt8]) throws(StoreError) -> Void
     ) throws(StoreError) -> RangeCursor? {
-        var (next, header): (ResponseParts.Position, ResponseHeader) = (position, header)
+        var next = position
+        var header = header
         header.revision = self.header.revision
-        let (start, isStream): (Int, Bool) = (out.count, pin == nil)
+        let start = out.count
+        let isStream = pin == nil
         // An array that grows by doubling copies each byte twice.
         if start < partBytes / 2 { out.reserveCapacity(start + partBytes + partBytes / 8) }
         // A guess of the length, so that the results seldom have to be moved for the real one.
@@ -81,8 +88,9 @@ public final class RangeCursor: Sendable {
         let first: Int = out.count
         do throws(StoreError) {
             try fields(&next, &out)
-            let (bytes, isLast): (Int, Bool) = (out.count - first, next.part == response.parts.count)
-            if ReadBudget.overflows(bytes, window: max(window, partBytes)) {
+            let bytes = out.count - first
+            let isLast = next.part == response.parts.count
+            if ReadBudget.overflows(bytes, partSize: max(partSize, partBytes)) {
                 out.removeSubrange(start...)
                 return moved(to: position, partBytes: bytes, left: left)
             }
@@ -150,10 +158,11 @@ extension KeyValueStore {
     ) throws(StoreError) -> RangeCursor? {
         precondition(!cursor.isBeginning, "a unary response has to be measured first")
         if !isHeld { _ = try resolve(cursor.revision) }
-        let (response, window): (ResponseParts, Int) = (cursor.response, budget.window)
-        budget.room = window
-        defer { budget.room = .max }
-        return try cursor.appendPart(header: header, window: window, into: &out) { (next, out) throws(StoreError) in
+        let response = cursor.response
+        let partSize = budget.partSize
+        budget.responseCapacity = partSize
+        defer { budget.responseCapacity = .max }
+        return try cursor.appendPart(header: header, partSize: partSize, into: &out) { (next, out) throws(StoreError) in
             repeat {
                 if next.walk == nil { response.appendBeginning(of: next.part, cursor.header, to: &out) }
                 let isComplete: Bool = try appendNext(

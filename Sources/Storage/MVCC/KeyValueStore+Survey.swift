@@ -92,8 +92,10 @@ extension KeyValueStore {
     }
 
     private func addRows(limit: Int, to ledger: inout SpaceLedger) throws(StoreError) {
-        var (left, next): (Int, Revision?) = (limit, nil)
-        let (index, compacted): (KeyIndex, Int64) = (index, compactRevision)
+        var left = limit
+        var next: Revision?
+        let index = index
+        let compacted = compactRevision
         do throws(BackendError) {
             try backend.forEachRow(from: ledger.next, through: currentRevision) {
                 (row, value) throws(BackendError) -> Bool in

@@ -303,14 +303,18 @@ struct TxnWalk {
     mutating func next(in command: TxnCommand, _ path: TxnPath) -> Step? {
         guard let index = left.first else {
             guard let (holder, rest) = outer.popLast() else { return nil }
-            defer { (txn, left) = (holder, rest) }
+            defer {
+                txn = holder
+                left = rest
+            }
             return .end(txn: txn)
         }
         left.removeFirst()
         guard case .txn(let nested) = command.operations[index] else { return .operation(command.operations[index]) }
         assert(nested > txn, "transaction \(nested) stands before \(txn), which holds it")
         outer.append((txn, left))
-        (txn, left) = (nested, path.branch(of: nested, in: command))
+        txn = nested
+        left = path.branch(of: nested, in: command)
         return .begin
     }
 }

@@ -101,7 +101,8 @@ public final class KeyValueStore {
                 || backend.lastPendingRow == Revision(main: currentRevision + 1, sub: changes - 1),
             "the last row of revision \(currentRevision + 1) is not change \(changes)")
         if changes > 0 { currentRevision += 1 }
-        (changes, keysBeforeWrite) = (0, liveKeyCount)
+        changes = 0
+        keysBeforeWrite = liveKeyCount
     }
 }
 

@@ -115,7 +115,8 @@ struct LeaseTable: Sendable {
 
     /// Orders the restored keys. They come in the order of the index, since that of the rows would miss the cache.
     mutating func finishRestoring(from index: KeyIndex) {
-        let (first, last): ([UInt8], [UInt8]) = ([], [0])
+        let first: [UInt8] = []
+        let last: [UInt8] = [0]
         index.forEachRun(from: first.span.bytes, to: last.span.bytes) { leaf, slots in
             for slot in slots where index.leaves[leaf].records[slot].hasLease {
                 let key: [UInt8] = Array(index.leaves[leaf].keys.key(at: slot))

@@ -46,7 +46,9 @@ struct PlannedResults: Sendable {
     fileprivate(set) var isLast: Bool = false
 
     fileprivate init(_ command: RangeCommand, from walk: RangeWalk) {
-        (keysOnly, start, end) = (command.keysOnly, walk, walk)
+        keysOnly = command.keysOnly
+        start = walk
+        end = walk
     }
 
     /// The work that is left to the reader, in rows.
@@ -55,11 +57,12 @@ struct PlannedResults: Sendable {
     /// Finds the rows in the file. May block.
     /// - Parameter room: the bytes of rows that stay in `rows`; it is reduced by them.
     /// - Returns: the bytes of the results and the tail.
-    func measure(_ rows: inout StoredRows, room: inout Int) throws(BackendError) -> Int {
-        var (bytes, batch): (Int, [Revision]) = (tail.count, [])
+    func measure(_ rows: inout StoredRows, capacity: inout Int) throws(BackendError) -> Int {
+        var bytes = tail.count
+        var batch: [Revision] = []
         func find() throws(BackendError) {
             let found: Int = try rows.find(batch, field: 2)
-            if room < 0 { rows.removeLast(batch.count) } else { room -= found }
+            if capacity < 0 { rows.removeLast(batch.count) } else { capacity -= found }
             bytes += found
             batch.removeAll(keepingCapacity: true)
         }
@@ -92,7 +95,8 @@ struct PlannedResults: Sendable {
         var sent: Int = 0
         func appendRow() -> Bool {
             guard rows.append(at: row, field: 2, limit: limit, to: &out) else { return false }
-            (row, sent) = (row + 1, sent + 1)
+            row += 1
+            sent += 1
             return true
         }
         for run in runs {
@@ -115,7 +119,8 @@ struct PlannedResults: Sendable {
             guard let stop else { continue }
             var walk: RangeWalk = start
             walk.next = Array(leaves[run.leaf].keys.key(at: stop))
-            (walk.count, walk.admitted) = (start.count + sent, start.admitted + sent)
+            walk.count = start.count + sent
+            walk.admitted = start.admitted + sent
             return walk
         }
         out.append(contentsOf: tail)
@@ -128,13 +133,15 @@ struct PlannedResults: Sendable {
     private func appendNames(_ run: Run, limit: Int, _ sent: inout Int, to out: inout [UInt8]) -> Int? {
         let (keys, records) = leaves[run.leaf]
         let bytes: [UInt8] = keys.bytes
-        var (fields, room): (NumberFields, Int) = (NumberFields(), limit - out.count)
+        var fields = NumberFields()
+        var capacity = limit - out.count
         defer { fields.flush(to: &out) }
         for slot in run.slots where !records[slot].isTombstone {
-            let (record, key): (KeyRecord, Range<Int>) = (records[slot], keys.range(at: slot))
+            let record = records[slot]
+            let key = keys.range(at: slot)
             let size: Int = record.nameSize(keyCount: key.count)
-            room -= Wire.bytesFieldSize(2, size)
-            if room < 0 { return slot }
+            capacity -= Wire.bytesFieldSize(2, size)
+            if capacity < 0 { return slot }
             fields.add(tag: 2 << 3 | 2, Int64(size))
             fields.add(tag: 1 << 3 | 2, Int64(key.count))
             fields.flush(to: &out)
@@ -186,7 +193,7 @@ extension KeyValueStore {
     ///   - most: the most results.
     ///   - room: the bytes of rows that are not in the file, beyond which they are only measured.
     func planResults(
-        _ command: RangeCommand, in request: [UInt8], from walk: RangeWalk, most: Int = .max, room: Int,
+        _ command: RangeCommand, in request: [UInt8], from walk: RangeWalk, most: Int = .max, capacity: Int,
         _ budget: inout ReadBudget
     ) throws(StoreError) -> PlannedResults {
         var plan: PlannedResults = PlannedResults(command, from: walk)
@@ -198,39 +205,49 @@ extension KeyValueStore {
             let wanted: Int = left
             try index.forEachRun(from: start.span.bytes, to: request.span.bytes.extracting(command.rangeEnd)) {
                 (leaf, slots) throws(StoreError) -> Bool in
-                try add(leaf, slots, to: &plan, command, &left, room: room, &budget)
+                try add(leaf, slots, to: &plan, command, &left, capacity: capacity, &budget)
                 hasEnded = left > 0 && !budget.isSpent
                 return hasEnded
             }
-            (plan.end.count, plan.end.admitted) = (walk.count + wanted - left, walk.admitted + wanted - left)
+            plan.end.count = walk.count + wanted - left
+            plan.end.admitted = walk.admitted + wanted - left
             if let last = plan.runs.last {
                 plan.end.next = Array(plan.leaves[last.leaf].keys.key(at: last.slots.upperBound - 1)) + [0]
             }
         }
         guard hasEnded || plan.end.admitted >= limit else { return plan }
-        var (end, tail): (RangeWalk, [UInt8]) = (plan.end, [])
+        var end = plan.end
+        var tail: [UInt8] = []
         plan.isLast = try appendNext(&end, command, in: request, &budget, into: &tail)
-        (plan.end, plan.tail) = (end, tail)
+        plan.end = end
+        plan.tail = tail
         return plan
     }
 
     /// Adds keys of a leaf until `left` results are found. The last run ends behind the last key that was visited.
     private func add(
         _ leaf: Int, _ slots: Range<Int>, to plan: inout PlannedResults, _ command: RangeCommand, _ left: inout Int,
-        room: Int, _ budget: inout ReadBudget
+        capacity: Int, _ budget: inout ReadBudget
     ) throws(StoreError) {
-        let (records, revision): ([KeyRecord], Revision) = (index.leaves[leaf].records, plan.start.revision)
+        let records = index.leaves[leaf].records
+        let revision = plan.start.revision
         let firstBuffered: Revision = command.keysOnly ? .end(of: .max) : backend.firstBufferedRow ?? .end(of: .max)
         let plainBefore: Int64 = min(revision.main, firstBuffered.main)
         let number: Int = plan.leaves.count
         plan.leaves.append((index.leaves[leaf].keys, records))
         budget.share(keys: slots.count)
-        var (first, slot, plain, wanted): (Int, Int, Int, Int) = (slots.lowerBound, slots.lowerBound, 0, left)
+        var first = slots.lowerBound
+        var slot = slots.lowerBound
+        var plain = 0
+        var wanted = left
         while slot < slots.upperBound, wanted > 0 {
             let record: KeyRecord = records[slot]
             slot += 1
             if record.modifiedMain < plainBefore {
-                if !record.isTombstone { (plain, wanted) = (plain + 1, wanted - 1) }
+                if !record.isTombstone {
+                    plain += 1
+                    wanted -= 1
+                }
                 continue
             }
             budget.visit()
@@ -245,24 +262,28 @@ extension KeyValueStore {
             guard let visible else { continue }
             let source: PlannedResults.Source
             if !command.keysOnly, visible.modified < firstBuffered {
-                (source, plain) = (.file(visible.modified), plain + 1)
+                source = .file(visible.modified)
+                plain += 1
             } else {
-                source = try prepare(visible.modified, command, room: room, &budget, into: &plan)
+                source = try prepare(visible.modified, command, capacity: capacity, &budget, into: &plan)
             }
             plan.runs.append(.init(leaf: number, slots: slot - 1..<slot, source: source))
         }
         plan.runs.append(.init(leaf: number, slots: first..<slot, source: .records))
-        (plan.plainCount, left) = (plan.plainCount + plain, wanted)
+        plan.plainCount += plain
+        left = wanted
     }
 
     private func prepare(
-        _ row: Revision, _ command: RangeCommand, room: Int, _ budget: inout ReadBudget, into plan: inout PlannedResults
+        _ row: Revision, _ command: RangeCommand, capacity: Int, _ budget: inout ReadBudget,
+        into plan: inout PlannedResults
     ) throws(StoreError) -> PlannedResults.Source {
-        let (start, firstPiece): (Int, Int) = (plan.prepared.count, plan.pieces.count)
+        let start = plan.prepared.count
+        let firstPiece = plan.pieces.count
         if command.keysOnly {
             try appendKey(row, command, field: 2, to: &plan.prepared)
             budget.read(scratch.count)
-        } else if plan.heldBytes > room {
+        } else if plan.heldBytes > capacity {
             budget.copy(0)
             return .measured(Wire.bytesFieldSize(2, try size(ofRow: row)))
         } else if let size = backend.shareRow(row, to: &plan.pieces) {

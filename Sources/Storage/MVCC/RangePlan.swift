@@ -18,7 +18,10 @@ public final class RangePlan: Sendable {
     fileprivate init(
         _ sections: [PlannedResults], from cursor: RangeCursor, _ header: ResponseHeader, _ version: StoredVersion
     ) {
-        (self.sections, beginning, self.header, self.version) = (sections, cursor, header, version)
+        self.sections = sections
+        beginning = cursor
+        self.header = header
+        self.version = version
         pin = RevisionPin(cursor.revision)
     }
 
@@ -33,9 +36,11 @@ public final class RangePlan: Sendable {
     /// - Returns: nil if a part's first row has more bytes, or if a row cannot be read. The store reads such a part
     ///   itself, and reports damage.
     public func read(limit: Int) -> (bytes: [UInt8], next: RangeCursor?)? {
-        var (rows, room, out): (StoredRows, Int, [UInt8]) = (StoredRows(in: version), limit, [])
+        var rows = StoredRows(in: version)
+        var capacity = limit
+        var out: [UInt8] = []
         do {
-            let sizes: [Int] = try sections.map { try $0.measure(&rows, room: &room) }
+            let sizes: [Int] = try sections.map { try $0.measure(&rows, capacity: &capacity) }
             let next: RangeCursor? =
                 beginning.isBeginning
                 ? try appendBeginning(rows, sizes, limit: limit, to: &out)
@@ -48,7 +53,8 @@ public final class RangePlan: Sendable {
     }
 
     private func appendPart(_ rows: StoredRows, _ size: Int, limit: Int, to out: inout [UInt8]) throws -> RangeCursor? {
-        let (section, margin): (PlannedResults, Int) = (sections[0], header.fieldSize + 32)
+        let section = sections[0]
+        let margin = header.fieldSize + 32
         out.reserveCapacity(min(size, limit) + margin)
         return try beginning.appendPart(header: header, window: .max, into: &out) { (next, out) throws(StoreError) in
             var row: Int = 0
@@ -143,14 +149,16 @@ extension KeyValueStore {
     }
 
     private func plan(_ beginning: RangeCursor, rows: Int, _ budget: inout ReadBudget) -> RangePlan? {
-        var (sections, room): ([PlannedResults], Int) = ([], budget.window)
+        var sections: [PlannedResults] = []
+        var capacity = budget.partSize
         for case .range(let command, let sees, _) in beginning.response.parts {
             let walk: RangeWalk = RangeWalk(command, at: sees)
-            guard let section = try? planResults(command, in: beginning.request, from: walk, room: room, &budget),
+            guard
+                let section = try? planResults(command, in: beginning.request, from: walk, capacity: capacity, &budget),
                 // A tail is not divided into parts.
-                section.isLast, section.tail.count <= max(room, 0) || !command.rangeEnd.isEmpty
+                section.isLast, section.tail.count <= max(capacity, 0) || !command.rangeEnd.isEmpty
             else { return nil }
-            room -= section.heldBytes + section.tail.count
+            capacity -= section.heldBytes + section.tail.count
             sections.append(section)
         }
         // A brief transaction wakes no thread, and its plan saves the copy that nests the results.
@@ -170,7 +178,7 @@ extension KeyValueStore {
         guard let (command, walk) = cursor.range, walk.rowBytes > 0, command.isInKeyOrder,
             isHeld || (try? resolve(cursor.revision)) != nil, case let bytes = budget.partBytes,
             let section = try? planResults(
-                command, in: cursor.request, from: walk, most: bytes / walk.rowBytes + 1, room: bytes, &budget)
+                command, in: cursor.request, from: walk, most: bytes / walk.rowBytes + 1, capacity: bytes, &budget)
         else { return nil }
         var unplanned: ResponseParts.Position = cursor.position
         unplanned.walk?.rowBytes = 0

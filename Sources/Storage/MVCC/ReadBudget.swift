@@ -4,11 +4,11 @@ public struct ReadBudget: Sendable {
     private static let keysPerUnit = 32
 
     /// The bytes of one response that are read at a time. The row that crosses them is completed.
-    let window: Int
+    let partSize: Int
     private let total: Int
     private var left: Int
     /// Bytes that the present response may still get.
-    var room: Int = .max
+    var responseCapacity: Int = .max
     /// Whether a large deletion stops when the budget is spent; see ``KeyValueStore/isWriting``.
     package var dividesWrites: Bool = false
 
@@ -18,16 +18,16 @@ public struct ReadBudget: Sendable {
         let (keys, overflow) = units.multipliedReportingOverflow(by: ReadBudget.keysPerUnit)
         total = overflow ? .max : keys
         left = total
-        self.window = window
+        self.partSize = window
     }
 
-    public var isSpent: Bool { left <= 0 || room < 0 }
+    public var isSpent: Bool { left <= 0 || responseCapacity < 0 }
 
     /// Whether so many bytes are too long for a window, even with the row that has crossed it.
-    static func overflows(_ bytes: Int, window: Int) -> Bool { bytes / 2 > window }
+    static func overflows(_ bytes: Int, partSize: Int) -> Bool { bytes / 2 > partSize }
 
     /// The bytes of results that a part gets: the window, or as much as a slice would read.
-    var partBytes: Int { min(window, min(max(left, 0) / ReadBudget.keysPerUnit, 1 << 20) << 10) }
+    var partBytes: Int { min(partSize, min(max(left, 0) / ReadBudget.keysPerUnit, 1 << 20) << 10) }
 
     /// Deducts a leaf of the index that a plan shares, and of whose keys it has checked `keys`.
     mutating func share(keys: Int) { left &-= 4 &+ keys / 8 }
@@ -55,7 +55,7 @@ public struct ReadBudget: Sendable {
     mutating func read(_ bytes: Int) {
         assert(bytes >= 0, "a row of \(bytes) bytes")
         left &-= ReadBudget.keysPerUnit &* (1 &+ bytes >> 10)
-        room &-= bytes
+        responseCapacity &-= bytes
     }
 
     /// Deducts a deleted key of `bytes`.

@@ -116,14 +116,15 @@ public final class ReadRun {
     ) throws(StoreError) -> Bool {
         precondition(kept >= 0, "\(kept) bytes are kept")
         guard try read(in: store, &budget, keeping: kept, measuresRest: true) else { return false }
-        if ReadBudget.overflows(response.bodies.count, window: kept), message.isEmpty {
+        if ReadBudget.overflows(response.bodies.count, partSize: kept), message.isEmpty {
             rest = Rest(start: ResponseParts.Position(), partBytes: response.bodies.count)
             response.bodies = []
         }
         if var rest = rest.take() {
             let size: Int = try response.measure(header)
             message = response.message(before: rest.start, header)
-            (rest.bytes, response.bodies) = (size - message.count, [])
+            rest.bytes = size - message.count
+            response.bodies = []
             if let sent = rest.start.walk?.sorter?.sent {
                 rest.start.walk = response.orders[rest.start.part]
                 rest.start.walk?.sorter?.sent = sent
@@ -148,8 +149,8 @@ public final class ReadRun {
     func finish(
         in store: KeyValueStore, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> Bool {
-        guard try read(in: store, &budget, keeping: budget.window, measuresRest: false),
-            !ReadBudget.overflows(response.bodies.count, window: budget.window)
+        guard try read(in: store, &budget, keeping: budget.partSize, measuresRest: false),
+            !ReadBudget.overflows(response.bodies.count, partSize: budget.partSize)
         else { return false }
         guard case .txn? = response.parts.first else {
             out.append(contentsOf: response.bodies)
@@ -212,8 +213,8 @@ public final class ReadRun {
         let part: ResponsePart = response.parts[response.ends.count]
         let header: ResponseHeader? = response.ends.isEmpty ? header : nil
         guard var rest = rest.take() else {
-            budget.room = kept - response.bodies.count
-            defer { budget.room = .max }
+            budget.responseCapacity = kept - response.bodies.count
+            defer { budget.responseCapacity = .max }
             return try store.appendNext(of: part, header: header, &walk, in: request, &budget, into: &response.bodies)
         }
         defer { self.rest = rest }

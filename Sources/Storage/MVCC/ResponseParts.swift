@@ -19,7 +19,8 @@ enum ResponsePart: Sendable {
         case .range(let command, let sees, _): return (command, sees)
         case .deleteRange(let command, let count, let sees, _) where command.returnsPrevious && count > 0:
             var range: RangeCommand = RangeCommand()
-            (range.key, range.rangeEnd) = (command.key, command.rangeEnd)
+            range.key = command.key
+            range.rangeEnd = command.rangeEnd
             return (range, sees)
         case .txn, .put, .deleteRange, .empty: return nil
         }

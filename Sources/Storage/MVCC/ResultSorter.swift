@@ -69,7 +69,10 @@ struct ResultSorter: Sendable {
 
     /// All results have their final positions. A slow client keeps only their rows in memory.
     mutating func finish() {
-        if !items.isEmpty { (order, items) = (items.map(\.modified), []) }
+        if !items.isEmpty {
+            order = items.map(\.modified)
+            items = []
+        }
     }
 
     private mutating func siftDown(

@@ -27,7 +27,8 @@ package struct RowsAhead {
         guard let command = try? TxnCommand(request) else { return }
         for compare in command.compares where compare.target == .value || compare.target == .lease {
             var range: RangeCommand = RangeCommand()
-            (range.key, range.rangeEnd) = (compare.key, compare.rangeEnd)
+            range.key = compare.key
+            range.rangeEnd = compare.rangeEnd
             add(range, in: request)
         }
         for case .range(let range) in command.operations { add(range, in: request) }

@@ -10,14 +10,15 @@ package struct SpaceLedger: Sendable {
         /// The fewest bytes since ``SpaceLedger/mark(above:of:)``.
         var lowest: Int = 0
         /// The fewest bytes since the survey was complete.
-        var surveyed: Int = 0
+        var scanned: Int = 0
 
         package var growth: Int { bytes - lowest }
 
         mutating func add(_ change: Int) {
             bytes += change
             assert(bytes >= 0, "a row is removed that was not counted")
-            (lowest, surveyed) = (min(lowest, bytes), min(surveyed, bytes))
+            lowest = min(lowest, bytes)
+            scanned = min(scanned, bytes)
         }
     }
 
@@ -55,10 +56,12 @@ package struct SpaceLedger: Sendable {
 
     /// Through the last `/` of the first levels; empty for a key without levels. A `/` at the start ends no level.
     package static func prefix(of key: RawSpan) -> [UInt8] {
-        var (length, found): (Int, Int) = (0, 0)
+        var length = 0
+        var found = 0
         for index in stride(from: 1, to: min(key.byteCount, longestPrefix), by: 1)
         where key.byte(index) == UInt8(ascii: "/") {
-            (length, found) = (index + 1, found + 1)
+            length = index + 1
+            found += 1
             if found == levels { break }
         }
         return key.extracting(0..<length).array
@@ -70,7 +73,7 @@ package struct SpaceLedger: Sendable {
     /// the store. Its name is nil for all those without an account of their own. O(accounts).
     package var filling: (prefix: [UInt8]?, bytes: Int) {
         func rank(_ account: Account) -> (Int, Int) {
-            let growth: Int = account.bytes - account.surveyed
+            let growth: Int = account.bytes - account.scanned
             return (growth > bytes / 50 ? growth : 0, account.bytes)
         }
         let own = accounts.max {
@@ -94,7 +97,7 @@ package struct SpaceLedger: Sendable {
             for (prefix, count) in added {
                 func charge(_ account: inout Account) {
                     account.lowest = max(0, account.lowest - Int(Double(count) * min(1, left / sum)))
-                    account.surveyed = min(account.surveyed, account.lowest)
+                    account.scanned = min(account.scanned, account.lowest)
                 }
                 if prefix == nil { charge(&others) }
                 if let prefix, let place = accounts.index(forKey: prefix) { charge(&accounts.values[place]) }
@@ -118,7 +121,8 @@ package struct SpaceLedger: Sendable {
     /// Takes recorded marks in place of those that were derived from the rows, unless they imply too much growth.
     /// - Parameter limit: the most that all accounts can have grown since the marks were set.
     package mutating func restoreMarks(from record: [UInt8], limit: Int) {
-        var (cursor, prefix): (WireCursor, [UInt8]?) = (WireCursor(record.indices), nil)
+        var cursor = WireCursor(record.indices)
+        var prefix: [UInt8]?
         var marks: [[UInt8]?: Int] = [:]
         while let (_, value) = try? cursor.next(in: record.span) {
             if case .bytes(let range) = value { prefix = Array(record[range]) }
@@ -126,7 +130,7 @@ package struct SpaceLedger: Sendable {
         }
         func marked(_ account: Account, _ prefix: [UInt8]?) -> Account {
             let lowest: Int = min(account.bytes, marks[prefix] ?? 0)
-            return Account(bytes: account.bytes, lowest: lowest, surveyed: lowest)
+            return Account(bytes: account.bytes, lowest: lowest, scanned: lowest)
         }
         guard accounts.reduce(marked(others, nil).growth, { $0 + marked($1.value, $1.key).growth }) <= limit else {
             return
@@ -137,7 +141,7 @@ package struct SpaceLedger: Sendable {
 
     /// The survey has reached the newest row.
     mutating func complete() {
-        if !isComplete { changeAll { $0.surveyed = $0.bytes } }
+        if !isComplete { changeAll { $0.scanned = $0.bytes } }
         isComplete = true
     }
 

@@ -56,7 +56,7 @@ public final class RangePlan: Sendable {
         let section = sections[0]
         let margin = header.fieldSize + 32
         out.reserveCapacity(min(size, limit) + margin)
-        return try beginning.appendPart(header: header, window: .max, into: &out) { (next, out) throws(StoreError) in
+        return try beginning.appendPart(header: header, partSize: .max, into: &out) { (next, out) throws(StoreError) in
             var row: Int = 0
             guard let cut = section.append(rows, from: &row, limit: limit - section.tail.count, to: &out) else {
                 return next = section.isLast ? .init(part: next.part + 1) : .init(part: next.part, walk: section.end)

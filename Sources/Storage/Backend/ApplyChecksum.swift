@@ -1,30 +1,30 @@
 public import Base
 
-/// A checksum over the effects of committed entries on the store, one for each window of the log. Members compare these
-/// checksums to detect state divergence without reading their data: the same entries must have the same effects on
-/// every member.
+/// A checksum over the effects of committed entries on the store, one for each interval of the log. Members compare
+/// these checksums to detect state divergence without reading their data: the same entries must have the same effects
+/// on every member.
 ///
-/// Window w holds the entries w·1000+1 … (w+1)·1000. Its hash is the CRC-32C of the rows that those entries added to
+/// Interval i holds the entries i·1000+1 … (i+1)·1000. Its hash is the CRC-32C of the rows that those entries added to
 /// bucket `key`, in order, followed by the store's revision, compaction revision and number of keys, so that a
-/// divergence in an earlier window remains visible. The other buckets prove nothing: leases depend on flags, and older
-/// programs have left salts, permissions and the users' revision different between members. Where such a difference
-/// changes what an entry does to keys, the rows show it.
+/// divergence in an earlier interval remains visible. The other buckets are left out because they can differ between
+/// healthy members: leases depend on flags, and older versions have left different salts, permissions and auth
+/// revisions. Where such a difference changes what an entry does to keys, the rows show it.
 ///
-/// The current window is stored in the backend, in the same commit as its entries. A member that does not have the
-/// beginning of a window, because etcd has written the file in between or it received a snapshot, has no hash of that
-/// window and starts with the next one. docs/internals/member.md.
+/// The state of the current interval is stored in the backend, in the same commit as its entries. A member that lacks
+/// the beginning of an interval, because etcd has written the file in between or the member received a snapshot, has no
+/// hash of that interval and starts with the next one. See docs/internals/member.md.
 public struct ApplyChecksum: Sendable, Equatable {
     /// The version of the checksum's definition. Members only compare checksums of the same version: a release that
     /// changes the effects of an entry must increase it.
     public static let version = 2
-    /// Entries in a window.
+    /// The number of log entries in one checksum interval.
     public static let window: UInt64 = 1000
-    /// Number of finished windows that are kept.
+    /// The number of finished intervals whose checksums are kept.
     public static let remembered = 16
 
-    /// A finished window.
+    /// The checksum of one finished interval of the log.
     public struct Window: Sendable, Equatable {
-        /// The last entry of it.
+        /// The index of the interval's last entry.
         public var index: LogIndex
         public var hash: UInt32
 
@@ -35,27 +35,29 @@ public struct ApplyChecksum: Sendable, Equatable {
     }
 
     public enum Comparison: Sendable, Equatable {
-        /// Equal in all common windows, the last of which ends at this index.
+        /// The checksums are equal in all intervals that both members have. The last such interval ends at this index.
         case agree(through: LogIndex)
-        /// The first window in which the members differ ends at this index; the cause is in this window or before it.
+        /// The first interval in which the members differ ends at this index. The cause is in that interval or before
+        /// it.
         case differ(at: LogIndex)
-        /// There is no common window.
+        /// The two members have no finished interval in common.
         case unknown
     }
 
-    /// Finished windows, ascending by index.
+    /// The checksums of the most recent finished intervals, ascending by index.
     public private(set) var finished: [Window] = []
-    /// The number of the current window.
+    /// The number of the current interval, counted from 0.
     private var number: UInt64 = 0
-    /// Whether `crc` covers the current window from its beginning.
+    /// Whether `crc` covers the current interval from its first entry.
     private var isWhole = false
     private var crc = CRC32C()
 
-    /// For a store that has applied no entries.
+    /// Creates the checksum of a store that has applied no entries.
     public init() { isWhole = true }
 
-    /// Continues after the entry at `index`.
-    /// - Parameter stored: the result of `encoded` at that entry; otherwise the current window is skipped.
+    /// Resumes the checksum after the entry at `index`.
+    /// - Parameter stored: the result of `encoded(at:)` for that entry. With any other value, an interval that has
+    ///   already begun gets no checksum.
     package init(after index: LogIndex, stored: [UInt8]?) {
         let next = index.rawValue
         number = next / Self.window
@@ -70,10 +72,10 @@ public struct ApplyChecksum: Sendable, Equatable {
         isWhole = true
     }
 
-    /// The current window as of the entry at `index`: the index, then the checksum, big endian, then the version. Nil
-    /// if its beginning is missing.
+    /// Encodes the state of the current interval as of the entry at `index`: the index and the checksum, both big
+    /// endian, then the version. Returns nil if the checksum lacks the beginning of the interval.
     package func encoded(at index: LogIndex) -> [UInt8]? {
-        // A configuration change may already belong to the next window.
+        // The entry may be a configuration change that already belongs to the next interval.
         guard isWhole, !endsBefore(index) else { return nil }
         var out: [UInt8] = []
         out.append(bigEndian: index.rawValue)
@@ -87,11 +89,11 @@ public struct ApplyChecksum: Sendable, Equatable {
 
     mutating func add(_ bytes: RawSpan) { crc.update(bytes) }
 
-    /// Whether the entry at `index` is in a later window than the current one.
+    /// Whether the entry at `index` is in a later interval than the current one.
     func endsBefore(_ index: LogIndex) -> Bool { (max(index.rawValue, 1) - 1) / Self.window != number }
 
-    /// Ends the current window before the entry at `index`.
-    /// - Parameter state: metrics of the store at the end of the window.
+    /// Ends the current interval before the entry at `index`.
+    /// - Parameter state: the store's revisions and key count at the end of the interval.
     mutating func close(before index: LogIndex, state: [Int64]) {
         precondition(endsBefore(index), "window \(number) ends before entry \(index), which belongs to it")
         for figure in state {
@@ -105,13 +107,13 @@ public struct ApplyChecksum: Sendable, Equatable {
         }
         assert(zip(finished, finished.dropFirst()).allSatisfy { $0.index < $1.index }, "windows do not ascend")
         let next = (index.rawValue - 1) / Self.window
-        // Skipped windows contained only configuration changes, or were not applied on this member.
+        // If intervals were skipped, they contained only configuration changes, or were not applied on this member.
         isWhole = next == number + 1
         number = next
         crc = CRC32C()
     }
 
-    /// Compares the finished windows of two members.
+    /// Compares the checksums of two members' finished intervals.
     public static func compare(_ a: [Window], _ b: [Window]) -> Comparison {
         var common: LogIndex?
         for window in a {

@@ -11,13 +11,13 @@ public enum BackendBucket: Int, CaseIterable, Sendable {
     case members
     case membersRemoved
     case meta
-    /// Specific to Martlet; etcd ignores a bucket of this name. Created with its first row.
+    /// The bucket for Martlet's own records, which etcd ignores. It is created with its first row.
     case martlet
 
     /// The buckets that etcd also has, ordered by name.
     public static let shared = allCases.filter { $0 != .martlet }
 
-    /// The name in the file.
+    /// The bucket's name in the backend file.
     public var name: String {
         switch self {
         case .alarm: "alarm"
@@ -51,12 +51,13 @@ public enum MetaKey {
 public enum MartletKey {
     /// The cluster version of the program that created the file; only files created by Martlet have it.
     public static let founded = Array("founded".utf8)
-    /// See `ApplyChecksum`.
+    /// The key of the apply checksum's state for the current interval; see `ApplyChecksum`.
     public static let effectsHash = Array("effectsHash".utf8)
     /// The quarantine record: why the member that owns the file serves no clients, because its data were proven to
     /// differ from the other members' data.
     public static let quarantine = Array("quarantine".utf8)
-    /// What the store held at the quota, so that a restarted or new member knows who has grown since.
+    /// The key of the record of what the store held when it reached its quota. From that record a restarted or new
+    /// member knows which prefixes have grown since.
     package static let reserveMarks: [UInt8] = Array("reserveMarks".utf8)
     package static let reserveLeases: [UInt8] = Array("reserveLeases".utf8)
 }

@@ -50,14 +50,14 @@ struct PendingTable: Sendable {
 /// Everything that one commit writes.
 struct BackendChanges: Sendable {
     var rows = RowBuffer()
-    /// Rows to delete that are in the file or in the batch that is being written. Ascending.
+    /// The rows to delete, in ascending order. Each is in the file or in the batch that is being written.
     private(set) var removedRows: [RowKey] = []
     private(set) var tables = [PendingTable](repeating: PendingTable(), count: BackendBucket.allCases.count)
-    /// Puts and deletes so far.
+    /// The number of puts and deletes recorded so far.
     var operations = 0
     /// Bytes of keys and values in `tables`.
     private(set) var tableBytes = 0
-    /// Whether `tables` holds more than leases.
+    /// Whether `tables` holds changes to a bucket other than `lease`.
     private(set) var hasSettings: Bool = false
 
     var isEmpty: Bool { operations == 0 }
@@ -77,7 +77,7 @@ struct BackendChanges: Sendable {
         assert(rows.rows.first.map { key.revision < $0.revision } ?? true, "row \(key.revision) is not in the file")
         operations += 1
         if let last = removedRows.last, key < last {
-            // Only happens when a second compaction starts from the first row within one commit.
+            // Removals arrive out of order only when a second compaction starts from the first row within one commit.
             var low = 0
             var high = removedRows.count
             while low < high {

@@ -7,7 +7,7 @@ public final class BackendCopy: Sendable {
 
     init(_ image: HotBackup) { self.image = image }
 
-    /// Bytes of the whole copy.
+    /// The size of the whole copy in bytes.
     public var size: Int64 { image.size }
 
     /// Reads a piece of the copy; pieces may have any size and order. O(count), with a read from the disk.
@@ -22,8 +22,8 @@ public final class BackendCopy: Sendable {
         return bytes
     }
 
-    /// Appends the same bytes to the caller's memory, which must have room for `count` bytes. After an error the
-    /// appended bytes are invalid.
+    /// Appends `count` bytes of the copy from `offset` to `output`, which must have the capacity for them. After an
+    /// error the appended bytes are invalid.
     public func read(at offset: Int64, count: Int, into output: inout OutputRawSpan) throws(BackendError) {
         precondition(output.freeCapacity >= count, "no room for \(count) bytes")
         do throws(BoltError) { try image.read(at: offset, count: count, into: &output) } catch {
@@ -31,7 +31,7 @@ public final class BackendCopy: Sendable {
         }
     }
 
-    /// Releases the version; a second call has no effect.
+    /// Releases the version of the file that the copy has pinned. A second call has no effect.
     public func close() { image.close() }
 }
 

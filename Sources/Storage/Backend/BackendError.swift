@@ -3,7 +3,7 @@ public import Base
 /// The backend's content is invalid, or could not be read or written. Unless a case says otherwise, the
 /// member must stop.
 public enum BackendError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// From the database file; the text names the file and the position.
+    /// The database file reported an error that no other case covers. The text names the file and the position.
     case file(String)
     /// A page of the file is damaged. The other pages can still be used.
     case damaged(String)

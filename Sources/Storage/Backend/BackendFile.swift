@@ -6,13 +6,13 @@ public import Platform
 /// Format: docs/formats/backend.md.
 public final class BackendFile: Sendable {
     public struct Options: Sendable {
-        /// Bytes of address space reserved for the file, which cannot grow beyond it.
+        /// The bytes of address space reserved for the file. The file cannot grow beyond this size.
         public var mapCapacity = 64 << 30
-        /// Whether commits are synced; without it a crash of the machine may lose the file.
+        /// Whether commits are synced to disk. Without syncs, a crash of the machine may lose the file.
         public var syncs = true
         /// Opens an existing file without the right to write to it.
         public var isReadOnly = false
-        /// Stored in a newly created file; see `MartletKey.founded`.
+        /// The version to record in a newly created file; see `MartletKey.founded`.
         public var founder: String?
         /// Bytes of freed pages that one reader may keep from being reused; a reader that keeps more expires.
         public var maxHeldBytes = 4 << 30
@@ -68,13 +68,13 @@ public final class BackendFile: Sendable {
         }
     }
 
-    /// A file without buckets that is to be renamed to this one's path.
+    /// Creates a file without buckets at `path`, which is later renamed to replace this file.
     func createSuccessor(at path: String, on disk: any Disk) throws(BackendError) -> BackendFile {
         try Self.open(path, on: disk, options: options, finalPath: database.path)
     }
 
-    /// Makes the file's content durable, even if the last sync before the start failed, and creates missing buckets. A
-    /// file without buckets also gets the founder's version.
+    /// Makes the file's content durable, even if the last sync before the start failed, and creates missing buckets. In
+    /// a file that had no buckets it also records `Options.founder`.
     public func createBuckets() throws(BackendError) {
         do throws(BoltError) {
             try database.renewMeta()
@@ -106,7 +106,7 @@ public final class BackendFile: Sendable {
         }
     }
 
-    /// Tells versions of files apart, by the number of their commits, their sizes and their root pages.
+    /// Returns numbers that distinguish one version of a file from another: its commit count, sizes and root pages.
     package func signature() throws(BackendError) -> [UInt64] {
         try readOnly { (transaction) throws(BoltError) in
             let rows: UInt64 = try transaction.bucket(BackendBucket.key.nameBytes)?.rootPage ?? 0
@@ -118,7 +118,7 @@ public final class BackendFile: Sendable {
     /// Damage that `open` found and worked around, for the log; nil if there was none.
     public var notice: String? { database.notice?.description }
 
-    /// The last committed version.
+    /// Opens the last committed version of the file for reading.
     /// - Parameter name: the reader's name in `readers`.
     public func read(named name: String = "backend") throws(BackendError) -> StoredVersion {
         try StoredVersion(database, named: name)
@@ -131,34 +131,35 @@ public final class BackendFile: Sendable {
     /// A reader that keeps pages from being reused.
     public struct LongReader: Sendable {
         public var name: String
-        /// Versions committed since its own.
+        /// The number of versions committed after the one that the reader has open.
         public var versionsBehind: UInt64
         public var heldBytes: Int64
     }
 
-    /// The readers that keep at least `bytes` from being reused.
+    /// Returns the readers that keep at least `bytes` of freed pages from being reused.
     public func longReaders(holding bytes: Int64) -> [LongReader] {
         database.readers.filter { $0.heldBytes >= bytes }.map {
             LongReader(name: $0.name, versionsBehind: $0.versionsBehind, heldBytes: $0.heldBytes)
         }
     }
 
-    /// Checks the whole file as `Database.check` does; empty when it is sound.
+    /// Checks the whole file as `Database.check` does, and returns the problems that it finds.
     /// - Complexity: O(bytes in use).
     public func check() throws(BackendError) -> [Problem] {
         do throws(BoltError) { return try database.check() } catch { throw BackendError(error) }
     }
 
-    /// Takes the next step of a scrub.
-    /// - Returns: true at the end of its pass.
+    /// Verifies about `bytes` more of the file as the next step of a scrub.
+    /// - Returns: true when the scrub has finished its pass over the file.
     package func step(_ scrub: inout Scrub, bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) { return try scrub.step(in: database, bytes: bytes) } catch { throw BackendError(error) }
     }
 
     /// Writes all changes as one transaction.
     ///
-    /// In a damaged file it leaves a compaction undone, whose old rows are the most likely to lie in the damaged page.
-    /// The file then has all of the history, and a compaction that is scheduled and not finished.
+    /// If the file is damaged, the removals of a compaction are skipped, because old rows are the most likely to lie in
+    /// the damaged page. The file then keeps all of its history, and records the compaction as scheduled but not
+    /// finished.
     func commit(_ changes: BackendChanges, headroom: Int = 0) throws(BackendError) -> CommitResult {
         try load(changes.removedRows)
         let wasDamaged: Bool = database.damage != nil
@@ -169,8 +170,8 @@ public final class BackendFile: Sendable {
         return CommitResult(version: try read())
     }
 
-    /// Requests the pages of rows together, unless a sample finds them in memory. Old rows seldom are, and a page fault
-    /// for each would wait in turn, and read far around it.
+    /// Prefetches the pages of `rows` together, unless a sample finds them in memory. Old rows are seldom cached, and
+    /// faulting them in would wait for one page after another, each with a large read-ahead.
     private func load(_ rows: [RowKey]) throws(BackendError) {
         guard rows.count >= Self.sampledRows else { return }
         let version: StoredVersion = try read(named: "compaction")
@@ -179,7 +180,8 @@ public final class BackendFile: Sendable {
         version.load([rows.map(\.revision)], limit: .max)
     }
 
-    /// The keys of a bucket that a file has a place for.
+    /// The keys of a bucket whose changes a write applies. A partial copy of the file takes only those keys that it has
+    /// already copied.
     enum Extent: Equatable {
         case all
         case through([UInt8])
@@ -190,9 +192,10 @@ public final class BackendFile: Sendable {
         }
     }
 
+    /// Writes the changes that lie within each bucket's `extent` as one transaction.
     /// - Parameters:
-    ///   - room: see ``BufferedBackend/room``.
-    ///   - compacts: whether the rows that a compaction has removed are removed, or left out, here too.
+    ///   - headroom: the free bytes that the file keeps when it shrinks; see ``BufferedBackend/room``.
+    ///   - compacts: whether the rows that a compaction has removed are also deleted from, or left out of, the file.
     func write(
         _ changes: BackendChanges, headroom: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
     ) throws(BackendError) {
@@ -207,7 +210,7 @@ public final class BackendFile: Sendable {
                 if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
                 }
-                // New rows lie behind all others.
+                // New rows sort after all existing rows, so only a file with the whole bucket takes them.
                 if !changes.rows.isEmpty, extent(.key) == .all {
                     try transaction.putSorted(changes.rows.run(withRemoved: !compacts), in: BackendBucket.key.nameBytes)
                 }

@@ -4,11 +4,11 @@ internal import MartletBolt
 /// The versions recorded in a backend file. Read before the first write, so that a file of a newer version stays
 /// unchanged.
 public struct BackendSchema: Sendable, Equatable {
-    /// Bucket `cluster`: the cluster version; nil before the members agreed on one.
+    /// The cluster version from bucket `cluster`, or nil before the members have agreed on one.
     public var clusterVersion: String?
-    /// Bucket `meta`: written since 3.6.
+    /// The storage version from bucket `meta`, which etcd writes since 3.6.
     public var storageVersion: String?
-    /// Whether `meta` holds the term of the last applied entry, as since 3.5.
+    /// Whether bucket `meta` holds the term of the last applied entry, which etcd writes since 3.5.
     public var hasTerm: Bool
     /// The version of Martlet that created the file; nil for other files.
     public var founder: String?
@@ -17,7 +17,7 @@ public struct BackendSchema: Sendable, Equatable {
 }
 
 extension BackendFile {
-    /// Whether the last commit is not Martlet's.
+    /// Whether the file's last commit was made by a program other than Martlet.
     package var isCommittedByEtcd: Bool { (try? database.beginRead(named: "writer"))?.isCommittedByBbolt ?? true }
 
     /// Reads the schema of the file; missing values are nil. Does not write.

@@ -1,10 +1,10 @@
 public import Base
 internal import MartletBolt
 
-// The apply checksum. The applier marks the beginning and end of each entry.
+// These methods feed the apply checksum. The applier calls them at the beginning and the end of each log entry.
 extension BufferedBackend {
     /// Marks the beginning of an entry: all writes up to `endEffects` belong to it.
-    /// - Parameter state: metrics of the store; evaluated only at the end of a window.
+    /// - Parameter state: the store's figures for the checksum, evaluated only at the end of a checksum interval.
     public func beginEffects(of index: LogIndex, state: () -> [Int64]) {
         precondition(!recordsEffects, "entry \(index) begins before the previous one has ended")
         precondition(index > consistentIndex, "entry \(index) is applied again, after \(consistentIndex)")
@@ -13,7 +13,7 @@ extension BufferedBackend {
         recordsEffects = true
     }
 
-    /// Marks the end of the entry. O(bytes that it wrote).
+    /// Marks the end of the current entry, and adds its rows to the apply checksum. O(bytes that the entry wrote).
     public func endEffects() {
         precondition(recordsEffects, "no entry has begun")
         recordsEffects = false

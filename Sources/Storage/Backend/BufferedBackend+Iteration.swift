@@ -1,7 +1,7 @@
 internal import Base
 
 extension BufferedBackend {
-    /// The items of a bucket in key order, the buffered changes merged in.
+    /// Calls `body` with the items of a bucket in key order, with the buffered changes merged in.
     /// - Parameters:
     ///   - start: the first key; empty for the bucket's first.
     ///   - end: the first key after the range; nil for no end.
@@ -22,7 +22,7 @@ extension BufferedBackend {
         let overlay = overlay(of: bucket, from: start, to: end)
         var next = 0
         var goOn = true
-        /// Passes the buffered items before `key` to `body`; all of them for nil.
+        /// Passes the buffered items before `key` to `body`, or all remaining ones if `key` is nil.
         func flush(before key: [UInt8]?) throws(BackendError) {
             while goOn, next < overlay.count, key.map({ precedes(overlay[next].key, $0) }) ?? true {
                 if let value = overlay[next].change.value {

@@ -4,6 +4,7 @@ internal import MartletEtcdProto
 
 // Bucket `key`: rows are only ever appended at the end and removed by compaction.
 extension BufferedBackend {
+    /// Buffers a new row of bucket `key` for the next commit.
     /// - Parameter sharesValue: whether to keep the value's array until the commit, instead of a copy of the value.
     package func putRow(
         _ revision: Revision, _ row: StoredKeyValue, key: ArraySlice<UInt8>, value: ArraySlice<UInt8>,
@@ -25,10 +26,10 @@ extension BufferedBackend {
     /// The revision of the last row that was put since the last `freeze`; nil if there is none.
     package var lastPendingRow: Revision? { pending.rows.rows.last?.revision }
 
-    /// All rows before this one are in ``committedVersion``; nil if that holds for every row.
+    /// The oldest row that is not committed yet, or nil if all are. Earlier rows are in ``committedVersion``.
     package var firstBufferedRow: Revision? { (frozen.rows.rows.first ?? pending.rows.rows.first)?.revision }
 
-    /// Invariant 2 of `BufferedBackend`, for a row that is about to be appended.
+    /// Whether a new row at `revision` comes after all rows of the frozen batch (invariant 2 of `BufferedBackend`).
     private func followsFrozenRows(_ revision: Revision) -> Bool {
         frozen.rows.rows.last.map { $0.revision < revision } ?? true
     }
@@ -37,7 +38,7 @@ extension BufferedBackend {
         if !pending.rows.remove(key.revision) { pending.removeStored(key) }
     }
 
-    /// Where the row of a revision is, if it is not in the file.
+    /// The location of a row that is not in the file yet: its buffer, and the offsets of its value there.
     private enum BufferedRow {
         case pending(Range<Int>)
         case frozen(Range<Int>)
@@ -71,8 +72,9 @@ extension BufferedBackend {
         }
     }
 
-    /// Appends the pieces of a row that is not in the file. They never change, so any thread may read them.
-    /// - Returns: the length of its value; nil if it is one of the newest rows, or in the file.
+    /// Appends the slices that hold a buffered row's value to `pieces`, without a copy. The slices never change, so any
+    /// thread may read them.
+    /// - Returns: the length of the value, or nil if the row is in the file or too new to be sealed.
     package func shareRow(_ revision: Revision, to pieces: inout [ArraySlice<UInt8>]) -> Int? {
         switch buffered(revision) {
         case .pending(let range): pending.rows.bytes.share(range, to: &pieces) ? range.count : nil
@@ -89,7 +91,8 @@ extension BufferedBackend {
         }
     }
 
-    /// Rows from `start` through main revision `end`, ascending, until `body` returns false. Removed rows are left out.
+    /// Calls `body` with the rows from `start` through main revision `end`, ascending, until it returns false. Removed
+    /// rows are left out.
     package func forEachRow(
         from start: Revision, through end: Int64 = .max,
         _ body: (RowKey, Span<UInt8>) throws(BackendError) -> Bool
@@ -100,7 +103,8 @@ extension BufferedBackend {
         var removedFrozen = frozen.firstRemoved(from: start)
         var removedPending = pending.firstRemoved(from: start)
         let isNoneRemoved = removedFrozen == frozen.removedRows.count && removedPending == pending.removedRows.count
-        /// Both lists ascend, as the rows do, so each position only moves forward.
+        /// Whether a compaction has removed the row. Both lists of removed rows ascend, as the visited rows do, so the
+        /// position in each list only moves forward.
         func isRemoved(_ revision: Revision) -> Bool {
             func passed(_ list: [RowKey], _ position: inout Int) -> Bool {
                 while position < list.count, list[position].revision < revision { position += 1 }

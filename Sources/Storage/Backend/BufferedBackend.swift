@@ -3,9 +3,9 @@ internal import MartletBolt
 
 /// The limits of the backend's write buffer.
 public struct BackendLimits: Sendable {
-    /// Operations after which a commit is due (etcd's `--backend-batch-limit`).
+    /// The number of buffered operations after which a commit is due (etcd's `--backend-batch-limit`).
     public var batchOperations: Int
-    /// Bytes after which a commit is due.
+    /// The number of buffered bytes after which a commit is due.
     public var batchBytes: Int
 
     public init(batchOperations: Int = 10_000, batchBytes: Int = 32 << 20) {
@@ -25,9 +25,9 @@ public struct BackendLimits: Sendable {
 /// the pending changes; (3) the consistent index never falls.
 public final class BufferedBackend {
     public let limits: BackendLimits
-    /// What the file held at the last commit.
+    /// The version of the file that the last commit produced.
     var stored: StoredVersion
-    /// Changes being written; empty when no commit runs.
+    /// The changes that the running commit is writing. They are empty when no commit runs.
     var frozen = BackendChanges()
     var pending = BackendChanges()
     public private(set) var isCommitting = false
@@ -44,23 +44,24 @@ public final class BufferedBackend {
     /// Bytes that count towards the quota: those in use in the file and those waiting to be written. Free space in the
     /// file does not count, because it is reused or returned.
     public var liveBytes: Int { sizeInUse + frozen.byteCount + pending.byteCount }
-    /// Free bytes that the file keeps when it shrinks, because they will be filled again.
+    /// The file's headroom: the free bytes that it keeps when it shrinks, because they will be filled again.
     package var room: Int = 0
-    /// The room that the last batch has passed to the file.
+    /// The headroom that the last frozen batch passed to the file.
     private var frozenHeadroom: Int = 0
-    /// The removals of rows after which a commit is due.
+    /// The number of buffered row removals after which a commit is due.
     package var removalLimit: Int = .max
-    /// Commits so far.
+    /// The number of commits that have finished since this object was created.
     public private(set) var commits = 0
     /// The checksum over the effects of all entries applied so far.
     public internal(set) var effects: ApplyChecksum
-    /// Whether an entry is being applied, and where the rows that it writes begin in the pending ones.
+    /// Whether an entry is being applied. If so, `effectsStart` is the offset of its first row in the pending rows.
     var recordsEffects = false
     var effectsStart = 0
-    /// The pending rows end inside a revision, so no commit may begin.
+    /// Whether the pending rows hold only a part of their last revision. No commit may begin while this is true.
     package var isInsideRevision: Bool = false
 
-    /// - Parameter version: of a file whose buckets exist (`BackendFile.open` creates them).
+    /// Creates an empty write buffer on top of a committed version of the file.
+    /// - Parameter version: a version of a file whose buckets exist (`BackendFile.open` creates them).
     public init(_ version: StoredVersion, limits: BackendLimits = BackendLimits()) throws(BackendError) {
         self.limits = limits
         stored = version
@@ -80,7 +81,7 @@ public final class BufferedBackend {
 
     // MARK: Buckets other than `key`
 
-    /// Visible to reads immediately, written to the file with the next commit.
+    /// Puts a value. Reads see it immediately, and the next commit writes it to the file.
     public func put(_ key: [UInt8], _ value: [UInt8], in bucket: BackendBucket) {
         precondition(bucket != .key, "rows of bucket key are appended by the store")
         precondition(!key.isEmpty, "an empty key in bucket \(bucket.name)")
@@ -116,8 +117,8 @@ public final class BufferedBackend {
 
     // MARK: Applied index
 
-    /// Records that the effects of the entry at `index` are in the backend. It is written to the file with the next
-    /// commit.
+    /// Records that the effects of the entry at `index` are in the backend. The next commit writes the index to the
+    /// file.
     public func setConsistentIndex(_ index: LogIndex, term: Term) {
         precondition(index >= consistentIndex, "the consistent index falls from \(consistentIndex) to \(index)")
         consistentIndex = index
@@ -136,7 +137,7 @@ public final class BufferedBackend {
     /// Whether the changes since the last `freeze` concern more than keys and leases: members, users, versions or
     /// marks.
     package var hasPendingSettings: Bool { pending.hasSettings }
-    /// ``size`` and ``sizeInUse``, about as they will be when all changes are in the file.
+    /// An estimate of ``size`` and ``sizeInUse`` once all buffered changes are in the file.
     package var expectedSizes: (size: Int, inUse: Int) {
         let page: Int = 4096
         let inUse: Int = sizeInUse + (frozen.byteCount + pending.byteCount) / page * page
@@ -154,11 +155,12 @@ public final class BufferedBackend {
             || pending.removedRows.count >= removalLimit
     }
 
-    /// Whether a compaction should wait for the next commit. It may always remove more rows than clients add.
+    /// Whether a compaction has buffered so many removals that it should wait for the next commit. The threshold rises
+    /// with the new rows, so a compaction can always remove more rows than clients add.
     package var hasEnoughRemovals: Bool { pending.removedRows.count - 2 * pending.rows.count >= removalLimit }
 
-    /// Moves all changes so far into the next commit. Nil when there are none, or a commit is running. O(1) for rows of
-    /// `key`, O(n log n) for the rest.
+    /// Moves all changes so far into a batch for the next commit. Returns nil if there are no changes, a commit is
+    /// running, or a revision is incomplete. O(1) for rows of `key`, O(n log n) for the rest.
     public func freeze() -> CommitBatch? {
         precondition(!recordsEffects, "a commit would hold a part of an entry")
         guard !isCommitting, !isInsideRevision, hasChanges else { return nil }

@@ -3,14 +3,14 @@ public struct CommitBatch: Sendable {
     let changes: BackendChanges
     let headroom: Int
 
-    /// Puts and deletes in the batch.
+    /// The number of puts and deletes in the batch.
     public var operations: Int { changes.operations }
     public var byteCount: Int { changes.byteCount }
 }
 
-/// How large the file is.
+/// The size of the backend file and how much of it is in use, as of one commit.
 public struct BackendStatistics: Sendable, Equatable {
-    /// Bytes allocated.
+    /// The bytes allocated to the file, including free pages.
     public var size: Int
     /// Bytes of the pages that the version uses; these count towards the quota.
     public var sizeInUse: Int

@@ -2,16 +2,17 @@ internal import Base
 internal import MartletBolt
 public import Platform
 
-/// A dense copy of the backend's file, written in steps between the commits to that file. Used by the thread that
-/// commits.
+/// A dense copy of the backend's file, written in steps between the commits to that file. The thread that commits calls
+/// `step` until the copy is complete, `follow` after each commit, and finally `replaceSource`.
 ///
-/// Each step copies the next keys from the newest version, so no old version stays pinned. Commits are repeated in the
+/// Each step copies the next keys from the newest version, so no old version stays pinned. Commits are replayed on the
 /// part that has been copied.
 ///
 /// Invariant: the buckets in `done`, and the one in `position` up to its key, equal those of the source.
 public final class DefragmentedCopy {
-    /// The next step rewrites a step's last leaf and leaves its pages free. To keep that part small with large values,
-    /// a step copies this many items, within `longestStretch` times its bytes.
+    /// The minimum number of items in a step, as long as they fit in `longestStretch` times the step's bytes. Each step
+    /// rewrites the last leaf of the step before and leaves its pages free; the minimum keeps that waste small when
+    /// values are large.
     private static let fewestItems: Int = 16
     private static let longestStretch: Int = 8
 
@@ -21,10 +22,11 @@ public final class DefragmentedCopy {
     package let path: String
     private var done: Set<[UInt8]> = []
     private var position: (bucket: [UInt8], last: [UInt8])?
-    /// Bytes that commits have added since the last step. The next one copies as many more, so the copy catches up.
+    /// The bytes that commits have added to the source since the last step. The next step copies that many extra bytes,
+    /// so that the copy catches up.
     private var addedBytes: Int = 0
 
-    /// Creates an empty file beside the source's, under a name that a starting Martlet or etcd removes.
+    /// Creates an empty file in the source's directory, under a name that Martlet and etcd remove at start-up.
     public init(of source: BackendFile, on disk: any Disk) throws(BackendError) {
         self.source = source
         self.disk = disk
@@ -33,12 +35,12 @@ public final class DefragmentedCopy {
         target = try source.createSuccessor(at: path, on: disk)
     }
 
-    /// Copies about `bytes` more, or up to eight times as many of large values.
+    /// Copies about `bytes` more of the source, or up to eight times as much if the values are large.
     /// - Returns: true when the copy equals the source.
     /// - Throws: `.damaged` for a damaged page of the source, which must not get a valid checksum.
     public func step(bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) {
-            // Commits to a damaged file leave out what the copy repeats.
+            // Commits to a damaged source skip compactions, which the copy would replay, so the two would differ.
             if let damage = source.database.damage { throw damage }
             let version: ReadTransaction = try source.database.beginVerifiedRead(named: "defragmentation")
             defer { version.close() }
@@ -56,14 +58,15 @@ public final class DefragmentedCopy {
         }
     }
 
-    /// The bucket `key` comes last: its new rows are then copied once, and not repeated.
+    /// Returns the bucket to copy next, or nil if all are done. Bucket `key` comes last, so that its new rows are
+    /// copied once instead of being replayed with each commit.
     private func nextBucket(in version: ReadTransaction) throws(BoltError) -> [UInt8]? {
         if let position { return position.bucket }
         let names: [[UInt8]] = try version.bucketNames().filter { !done.contains($0) }
         return names.first { $0 != BackendBucket.key.nameBytes } ?? names.first
     }
 
-    /// - Returns: the bytes copied.
+    /// Copies the next items of the bucket `name`, about `bytes` in all, and returns the number of bytes copied.
     private func copy(
         _ name: [UInt8], from version: ReadTransaction, to transaction: WriteTransaction, bytes: Int
     ) throws(BoltError) -> Int {
@@ -90,7 +93,7 @@ public final class DefragmentedCopy {
         return block.count
     }
 
-    /// Repeats a batch that has been committed to the source.
+    /// Replays a batch that has been committed to the source on the keys that are already copied.
     public func follow(_ batch: CommitBatch) throws(BackendError) {
         addedBytes += batch.byteCount
         try target.write(batch.changes) { bucket in
@@ -100,12 +103,13 @@ public final class DefragmentedCopy {
         }
     }
 
-    /// Puts the complete copy in the source's place, durably.
+    /// Durably replaces the source file with the complete copy.
     /// - Returns: the file to use from now on. Readers of the source can go on until it is closed.
-    /// - Throws: `BackendError` if the source stays in use; `ReplaceableFile.Failure` if a restart may find either.
+    /// - Throws: `BackendError` if the source stays in use; `ReplaceableFile.Failure` if a restart may find either
+    ///   file.
     public func replaceSource() throws -> BackendFile {
         precondition(position == nil && !done.isEmpty, "the copy is not complete")
-        // Other programs may copy the file once it rests.
+        // Finish shrinking the new file first, because other programs may copy it once it is idle.
         for _ in 0..<64 where target.database.statistics.hasReclaimWork {
             try target.write(BackendChanges()) { _ in .all }
         }
@@ -116,7 +120,7 @@ public final class DefragmentedCopy {
         return target
     }
 
-    /// Removes the copy. If that fails, the next start does it.
+    /// Closes and removes the copy. If the removal fails, the member's next start removes the file.
     public func discard() {
         try? target.close()
         try? disk.remove(path)

@@ -8,11 +8,12 @@ internal import Base
 package struct RowBuffer: Sendable {
     package struct Row: Sendable {
         let main: Int64
-        /// Where the row key starts; the row ends where the next one starts. One deletion can exceed 4 GiB.
+        /// The offset of the row key in the buffer; the row ends where the next one starts. The offset has 64 bits
+        /// because the tombstones of one deletion can exceed 4 GiB.
         package let start: Int
         private let narrowSub: UInt32
         let isTombstone: Bool
-        /// Removed by a compaction before it was written; it is never written to the file.
+        /// Whether a compaction removed the row while it was still buffered, so that the commit leaves it out.
         var isRemoved: Bool = false
 
         package init(_ key: RowKey, start: Int) {
@@ -29,7 +30,7 @@ package struct RowBuffer: Sendable {
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
     }
 
-    /// About the most bytes of rows that are sealed together, and that a reader of one of them keeps in memory.
+    /// The approximate maximum size of a sealed piece of rows. A reader of one row keeps its whole piece in memory.
     private static let pieceBytes: Int = 32 << 10
 
     private(set) var bytes: GatheredBytes = GatheredBytes()
@@ -71,7 +72,8 @@ package struct RowBuffer: Sendable {
         (rows[position].start + rows[position].keySize)..<end(of: position)
     }
 
-    /// The first row that is not before `revision`. O(1) when every transaction changed one key, else O(log rows).
+    /// Returns the position of the first row that is not before `revision`. O(1) when every transaction changed one
+    /// key, else O(log rows).
     func lowerBound(_ revision: Revision) -> Int {
         guard let first = rows.first, first.revision < revision else { return 0 }
         // Each main revision in between has at least one row, so the row cannot be at a lower position.
@@ -90,14 +92,14 @@ package struct RowBuffer: Sendable {
         return low
     }
 
-    /// The row of exactly this revision, unless it has been removed.
+    /// Returns the position of the row at exactly `revision`, or nil if there is none or it has been removed.
     func position(of revision: Revision) -> Int? {
         let position = lowerBound(revision)
         guard position < rows.count, rows[position].revision == revision, !rows[position].isRemoved else { return nil }
         return position
     }
 
-    /// - Returns: whether there is such a row.
+    /// Marks the row at `revision` as removed, and returns whether the buffer had such a row.
     mutating func remove(_ revision: Revision) -> Bool {
         guard let position = position(of: revision) else { return false }
         rows[position].isRemoved = true

@@ -8,9 +8,10 @@ public struct RowKey: Hashable, Comparable, Sendable {
     static let separator = UInt8(ascii: "_")
     static let tombstoneMark = UInt8(ascii: "t")
 
-    /// Upper bound of main revisions. No store reaches it, and it prevents integer overflow.
+    /// The upper bound of main revisions. No store reaches it; checking it on input prevents integer overflow.
     package static let mainLimit: Int64 = 1 << 62
-    /// Maximum number of changes in a transaction, set by the encoding in the index. So many keys take over 100 GiB.
+    /// The maximum number of changes in a transaction, set by the index's encoding of sub revisions. That many keys
+    /// would take over 100 GiB.
     static let subLimit: Int64 = 1 << 31
 
     public var revision: Revision
@@ -22,7 +23,7 @@ public struct RowKey: Hashable, Comparable, Sendable {
         self.isTombstone = isTombstone
     }
 
-    /// Nil if the bytes are not a row key, or its revision is out of bounds.
+    /// Decodes a row key. Fails if the bytes are not a row key, or if its revision is out of bounds.
     package init?(_ bytes: RawSpan) {
         let count = bytes.byteCount
         guard count == RowKey.size || count == RowKey.size + 1, bytes.byte(8) == RowKey.separator else { return nil }

@@ -2,14 +2,17 @@ internal import Base
 internal import MartletBolt
 package import Platform
 
-/// Gets the rows of bucket `key`, in order, while the file is opened.
+/// A visitor that receives every row of bucket `key`, in order, during the pass that opens the backend file. The store
+/// uses one to build its index without reading the file twice.
 package protocol RowReader: AnyObject {
-    /// - Parameter row: nil for a key that is no revision.
+    /// Receives the next row and its value.
+    /// - Parameter row: the row's key, or nil if the stored key is not a valid revision.
     func read(_ row: RowKey?, _ value: Span<UInt8>)
 }
 
 extension BackendFile {
-    /// Opens like ``openUntouched(_:on:options:reader:)``, and saves a second pass over the file for its rows.
+    /// Opens the file like ``openUntouched(_:on:options:reader:)``, and passes each row of bucket `key` to `rows` on
+    /// the way. This saves a second pass over the file.
     package static func openUntouched(_ path: String, on disk: any Disk, options: Options, rows: any RowReader)
         throws(BackendError) -> BackendFile
     {

@@ -42,7 +42,8 @@ package struct StoredKeyValue {
         }
     }
 
-    /// Finds only the key, which is the first field of every row written by etcd or this store. O(1) for those.
+    /// Returns the offsets of the key without decoding the other fields. O(1) if the key is the first field, as in
+    /// every row written by etcd or this store.
     package static func keyRange(in bytes: Span<UInt8>) throws(WireError) -> Range<Int> {
         var cursor = WireCursor(0..<bytes.count)
         if case (Field.key, .bytes(let range))? = try cursor.next(in: bytes) { return range }
@@ -60,7 +61,8 @@ package struct StoredKeyValue {
         return size
     }
 
-    /// Appends the encoding: fields ascending, zero-valued ones left out. The hash of the store depends on it.
+    /// Appends the encoded row, with fields in ascending order and zero values left out. The store's hash depends on
+    /// exactly this encoding.
     package func append(key: ArraySlice<UInt8>, value: ArraySlice<UInt8>, to out: inout [UInt8]) {
         let start = out.count
         appendHead(key: key, valueCount: value.count, to: &out)
@@ -71,7 +73,7 @@ package struct StoredKeyValue {
             "a row of \(out.count - start) bytes has another encoded size")
     }
 
-    /// The encoding up to the value's bytes.
+    /// Appends the part of the encoded row that precedes the value's bytes.
     func appendHead(key: ArraySlice<UInt8>, valueCount: Int, to out: inout [UInt8]) {
         if !key.isEmpty { Wire.appendBytesField(Field.key, key, to: &out) }
         if createRevision != 0 {
@@ -82,7 +84,7 @@ package struct StoredKeyValue {
         if valueCount > 0 { Wire.appendBytesHeader(Field.value, count: valueCount, to: &out) }
     }
 
-    /// The encoding behind the value's bytes.
+    /// Appends the part of the encoded row that follows the value's bytes.
     func appendTail(to out: inout [UInt8]) {
         if lease != 0 { Wire.appendVarintField(Field.lease, UInt64(bitPattern: lease), to: &out) }
     }

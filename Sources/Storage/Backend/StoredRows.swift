@@ -2,15 +2,16 @@ package import Base
 internal import MartletBolt
 internal import MartletEtcdProto
 
-/// Rows of bucket `key` that have been found in a version of the file, in the order in which they were named.
+/// A list of rows of bucket `key` that have been looked up in one version of the file, in the order of the look-ups. A
+/// reader calls `find` to learn their size, `append` to copy them into a response, and then `confirm`.
 package struct StoredRows {
     private var values: FoundValues
     private var keys: [UInt8] = []
 
     package init(in version: StoredVersion) { values = FoundValues(in: version.rows) }
 
-    /// Adds rows that are no tombstones.
-    /// - Returns: the bytes that they take as fields `field`.
+    /// Looks up `rows`, which must not be tombstones, and adds them to the list.
+    /// - Returns: their total size when each is encoded as protobuf field `field`.
     package mutating func find(_ rows: [Revision], field: Int) throws(BackendError) -> Int {
         keys.removeAll(keepingCapacity: true)
         for row in rows {
@@ -26,7 +27,8 @@ package struct StoredRows {
 
     package mutating func removeLast(_ count: Int) { values.removeLast(count) }
 
-    /// Appends a row as field `field`, unless it has not been kept or `out` would exceed `limit`.
+    /// Appends the row at `index` as protobuf field `field`. Returns false, and appends nothing, if the list has no
+    /// such row or `out` would exceed `limit`.
     package func append(at index: Int, field: Int, limit: Int, to out: inout [UInt8]) -> Bool {
         guard index < values.count, case let size = values.size(at: index),
             Wire.bytesFieldSize(field, size) <= limit - out.count
@@ -36,7 +38,8 @@ package struct StoredRows {
         return true
     }
 
-    /// - Throws: if the version has expired, so that what was appended may be wrong.
+    /// Checks that the version was still pinned while the rows were read.
+    /// - Throws: if the version has expired, in which case the appended bytes may be wrong.
     package func confirm() throws(BackendError) {
         do throws(BoltError) { try values.checkOpen() } catch { throw BackendError(error) }
     }

@@ -6,7 +6,7 @@ internal import Platform
 /// An immutable version of the backend's file, for reading. While it exists, the pages of that version are not reused.
 public struct StoredVersion: Sendable {
     private let transaction: ReadTransaction
-    /// By raw value of `BackendBucket`; nil only for `martlet`.
+    /// The open buckets, indexed by the raw value of `BackendBucket`. Only `martlet` can be nil.
     private let buckets: [Bucket?]
     public let statistics: BackendStatistics
 
@@ -31,13 +31,13 @@ public struct StoredVersion: Sendable {
         }
     }
 
-    /// The first damage that anybody has met in the file since it was opened.
+    /// A description of the first damage that any reader or writer has found since the file was opened.
     package var damage: String? { transaction.damage?.description }
 
-    /// Has each page of the file verified again at its next read.
+    /// Marks all pages of the file as unverified, so that the next read of each page verifies it again.
     package func forgetVerifiedPages() { transaction.forgetVerifiedPages() }
 
-    /// Bucket `key`.
+    /// The bucket `key`, which holds the rows of all revisions.
     var rows: Bucket {
         guard let bucket = buckets[BackendBucket.key.rawValue] else { preconditionFailure("`init` has found it") }
         return bucket
@@ -47,7 +47,7 @@ public struct StoredVersion: Sendable {
         do throws(BoltError) { return try buckets[bucket.rawValue]?.get(key) } catch { throw BackendError(error) }
     }
 
-    /// The value of `key` as eight bytes, big endian.
+    /// Reads the value of `key` as a big-endian 64-bit number. Returns nil if the key is absent.
     func unsigned(_ key: [UInt8], in bucket: BackendBucket) throws(BackendError) -> UInt64? {
         guard let value = try get(key, in: bucket) else { return nil }
         guard value.count == 8 else {
@@ -88,17 +88,18 @@ public struct StoredVersion: Sendable {
         buckets[BackendBucket.key.rawValue]?.isResident(RowKey(row).encoded) ?? true
     }
 
-    /// Brings rows into memory, and waits for that. Of each group it takes the first ones, up to about `limit` bytes.
+    /// Prefetches rows into memory, and blocks on the disk. From each group it loads the first rows, up to about
+    /// `limit` bytes.
     package func load(_ groups: [[Revision]], limit: Int) {
         buckets[BackendBucket.key.rawValue]?.load(groups.map { $0.map { RowKey($0).encoded } }, limit: limit)
     }
 
-    /// The contents of the rows from `start` on, until `body` returns false.
+    /// Calls `body` with the value of each row from `start` on, until it returns false.
     package func forEachRow(from start: Revision, _ body: (Span<UInt8>) -> Bool) throws(BackendError) {
         try forEach(in: .key, from: RowKey(start).encoded) { _, value in body(value) }
     }
 
-    /// The items of a bucket from `start` on, in key order, until `body` returns false.
+    /// Calls `body` with the items of a bucket from `start` on, in key order, until it returns false.
     func forEach(
         in bucket: BackendBucket, from start: [UInt8], _ body: (Span<UInt8>, Span<UInt8>) throws(BackendError) -> Bool
     ) throws(BackendError) {

@@ -1,6 +1,7 @@
 package import Base
 
-/// The keys of all leases, ordered by lease and key, so that no question about a lease has to visit all of its keys.
+/// The keys attached to all leases, sorted by lease and then by key, so that a query about a lease need not visit all
+/// of its keys.
 ///
 /// Invariant: the entries of all chunks ascend, and each chunk has between 1 and `chunkCapacity` of them.
 package struct AttachedKeys: Sendable {
@@ -19,7 +20,7 @@ package struct AttachedKeys: Sendable {
         fileprivate var chunk: ArraySlice<Entry>
         fileprivate var following: ArraySlice<[Entry]>
 
-        /// Their number, to within a small factor and a chunk.
+        /// An estimate of the number of remaining keys, accurate to within a small factor plus one chunk.
         package var estimatedCount: Int { chunk.count + following.count * (following.first?.count ?? 0) }
 
         package mutating func next() -> [UInt8]? {
@@ -42,7 +43,8 @@ package struct AttachedKeys: Sendable {
         return chunks[chunk][slot].key
     }
 
-    /// O(log n). While they are kept, the next change copies the list of chunks.
+    /// Returns a snapshot of a lease's keys in O(log n). While the snapshot exists, the next change has to copy the
+    /// list of chunks.
     package func keys(of lease: LeaseID) -> Keys {
         guard let (chunk, slot) = seek([], of: lease) else { return Keys(lease: lease, chunk: [], following: []) }
         let end: Int = max(chunk + 1, partitionPoint(of: chunks) { $0[0].lease <= lease })
@@ -74,7 +76,8 @@ package struct AttachedKeys: Sendable {
         mergeIfSparse(chunk - 1)
     }
 
-    /// Joins a chunk and its successor, so that a few lasting keys do not keep the memory of many.
+    /// Merges a chunk with its successor if both are sparse, so that a few long-lived keys do not hold on to the memory
+    /// of many.
     private mutating func mergeIfSparse(_ chunk: Int) {
         guard chunk >= 0, chunk + 1 < chunks.count, chunks[chunk].count + chunks[chunk + 1].count <= chunkCapacity / 2
         else { return }
@@ -82,7 +85,7 @@ package struct AttachedKeys: Sendable {
         chunks[chunk] += successor
     }
 
-    /// The first entry that is not before this key of this lease; nil if all are.
+    /// Returns the position of the first entry that is not before `key` of `lease`, or nil if there is none.
     private func seek(_ key: [UInt8], of lease: LeaseID) -> (chunk: Int, slot: Int)? {
         let chunk: Int = partitionPoint(of: chunks) { $0[$0.count - 1].isBefore(key, of: lease) }
         guard chunk < chunks.count else { return nil }
@@ -90,7 +93,8 @@ package struct AttachedKeys: Sendable {
     }
 }
 
-/// The number of elements for which `isBefore` holds. They must precede all others. O(log n).
+/// Returns the number of elements for which `isBefore` holds, by binary search. Those elements must precede all others.
+/// O(log n).
 package func partitionPoint<Element>(of elements: [Element], _ isBefore: (Element) -> Bool) -> Int {
     var low = 0
     var high = elements.count

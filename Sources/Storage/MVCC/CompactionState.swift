@@ -3,18 +3,20 @@ internal import Base
 /// A compaction whose rows are not all removed yet.
 struct CompactionTask: Sendable {
     enum Phase: Sendable {
-        /// Removes revisions from the index; the next key to visit.
+        /// The compaction is removing revisions from the index. `from` is the next key to visit.
         case index(from: [UInt8])
-        /// Computes the hash that it records, and removes the rows that it has read; the next row to read.
+        /// The compaction is hashing the rows, and removes dropped rows once they are hashed. `from` is the next row to
+        /// read.
         case hash(from: Revision)
-        /// Removes the rows of those revisions.
+        /// The compaction is removing the rows of the revisions that it dropped from the index.
         case rows
     }
 
     var revision: Int64
-    /// The compaction before it, −1 for none.
+    /// The revision of the previous compaction, or −1 if there was none.
     var previous: Int64
-    /// Whether it reads all rows for a hash; false if none is needed, or the previous compaction had not finished.
+    /// Whether the compaction reads all rows to record a hash. It is false if no hash is needed, or if the previous
+    /// compaction had not finished.
     var recordsHash: Bool
     var phase = Phase.index(from: [])
     /// Whether any key has a revision that the compaction keeps.
@@ -36,12 +38,12 @@ struct CompactionState: Sendable {
 
     private(set) var running: CompactionTask?
     private(set) var waiting: CompactionTask?
-    /// Ascending by revision.
+    /// The hashes that recent compactions recorded, ascending by revision.
     private(set) var hashes: [KeyValueHash] = []
-    /// The revision of the compaction that has finished last, while another one runs.
+    /// The revision of the last finished compaction. It is meaningful only while another compaction runs.
     private var finished: Int64 = -1
-    /// The commits that may still have to take finished compactions to the file, each with the revision that was
-    /// finished before them. Ascending; at most two.
+    /// The commits that write finished compactions to the file and may not be done yet. `before` is the revision of the
+    /// last compaction that finished before those of the commit. The list ascends and has at most two entries.
     private var unwritten: [(commit: Int, before: Int64)] = []
 
     mutating func start(_ task: CompactionTask) {
@@ -59,9 +61,10 @@ struct CompactionState: Sendable {
         running = task
     }
 
+    /// Ends the running compaction, and starts the waiting one if there is one.
     /// - Parameters:
-    ///   - commit: the number of the commit that takes its last removal to the file.
-    ///   - commits: those that are done.
+    ///   - commit: the number of the commit that will write the compaction's last removal to the file.
+    ///   - commits: the number of commits that are done.
     mutating func finish(in commit: Int, after commits: Int) {
         guard let task = running else { preconditionFailure("no compaction runs") }
         unwritten.removeAll { $0.commit <= commits }
@@ -73,7 +76,8 @@ struct CompactionState: Sendable {
 
     func hasUnwrittenRemoval(after commits: Int) -> Bool { unwritten.contains { $0.commit > commits } }
 
-    /// - Returns: nil if all compactions are in the file.
+    /// Returns the revision of the newest compaction that is completely in the file once `commits` commits are done, or
+    /// nil if all compactions are.
     func removedRevision(after commits: Int) -> Int64? {
         unwritten.first { $0.commit > commits }?.before ?? (running == nil ? nil : finished)
     }
@@ -87,7 +91,7 @@ struct CompactionState: Sendable {
 
 /// The progress of removing compacted history.
 public enum CompactionProgress: Sendable, Equatable {
-    /// Nothing to remove.
+    /// No compaction has anything left to remove.
     case idle
     /// The compaction at this revision has more to remove.
     case running(Int64)

@@ -11,18 +11,19 @@ struct CompareBounds: Sendable {
     static let leaseIndex = 3
     static let valueIndex = 4
 
-    /// Compares that are not settled yet.
+    /// The number of compares whose result is still open.
     var activeCount = 0
-    /// The distinct operands, ascending.
+    /// The distinct operands in ascending order: `numbers` for a numeric target, `values` for the target `value`.
     private var numbers: [Int64] = []
     private var values: [Range<Int>] = []
-    /// Violated by a position at or below the limit.
+    /// The lower bounds. A stored value violates one if its position is at or below the limit.
     private var floors = LimitHeap()
-    /// Violated by a position at or above the limit. Limits are stored negated.
+    /// The upper bounds, stored negated. A stored value violates one if its position is at or above the limit.
     private var ceilings = LimitHeap()
-    /// Violated by exactly this position.
+    /// The not-equal compares, keyed by the one position that violates them.
     private var exclusions: [Int: [Int]] = [:]
 
+    /// Numbers the operands of compares that all have the same target.
     /// - Parameter commands: all compares that may be added later.
     init(_ commands: [CompareCommand], in request: [UInt8]) {
         guard let target = commands.first?.target else { return }
@@ -54,7 +55,8 @@ struct CompareBounds: Sendable {
         }
     }
 
-    /// The compares that a stored value violates. Some may be settled already. Each is returned once or twice.
+    /// Removes and returns the compares that a stored value violates. Some may be settled already, because an equality
+    /// has two bounds and so can be returned twice.
     mutating func broken(by stored: Int64) -> [Int] { broken(at: place(of: stored)) }
 
     mutating func broken(by stored: ArraySlice<UInt8>, in request: [UInt8]) -> [Int] {
@@ -80,7 +82,8 @@ struct CompareBounds: Sendable {
         }
     }
 
-    /// - Parameter order: compares an operand with the value searched for.
+    /// Returns the position of a stored value among `count` operands, by binary search.
+    /// - Parameter order: compares the operand at an index with the stored value.
     private func place(among count: Int, _ order: (Int) -> Int) -> Int {
         var low = 0
         var high = count
@@ -109,7 +112,7 @@ private struct LimitHeap: Sendable {
         assert(items[0].limit >= limit, "limit \(limit) is below \(items[0].limit), which is smaller")
     }
 
-    /// Removes and returns the compare with the largest limit if that is at least `place`.
+    /// Removes and returns the compare with the largest limit, if that limit is at least `place`.
     mutating func take(reaching place: Int) -> Int? {
         guard let first = items.first, first.limit >= place else { return nil }
         let last = items.removeLast()
@@ -145,12 +148,12 @@ extension CompareCommand {
         if case .value(let range) = operand { range } else { 0..<0 }
     }
 
-    /// Whether it holds for an absent key or an empty range.
+    /// Whether the compare holds for an absent key or an empty range.
     var holdsForAbsentKey: Bool {
         switch target {
         case .version, .createRevision, .modRevision, .lease: result.holds(0, givenNumber)
         case .value: false
-        // Equal to any operand, as in etcd.
+        // As in etcd, an unknown target compares as equal to any operand.
         case .unknown: result.holds(0)
         }
     }
@@ -159,7 +162,8 @@ extension CompareCommand {
 extension CompareCommand.Result {
     func holds(_ stored: Int64, _ given: Int64) -> Bool { holds(stored < given ? -1 : stored == given ? 0 : 1) }
 
-    /// - Parameter order: result of comparing the stored value with the operand.
+    /// Whether a compare with this operator holds.
+    /// - Parameter order: negative, zero or positive as the stored value is below, equal to or above the operand.
     func holds(_ order: Int) -> Bool {
         switch self {
         case .equal: order == 0

@@ -12,18 +12,18 @@ public struct CompareEvaluation: Sendable {
         case waiting
         case active
         case failed
-        /// Its range has ended, and it held for every key in it.
+        /// The walk has passed the end of the compare's range, and the compare held for every key in it.
         case passed(isEmpty: Bool)
     }
 
     private struct Member {
         let command: CompareCommand
-        /// Its index in the transaction's compares.
+        /// The compare's index among the transaction's compares.
         let number: Int
         var state = State.waiting
-        /// The value of `keysSeen` when its range began.
+        /// The value of `keysSeen` when the walk entered the compare's range.
         var keysBefore = 0
-        /// Nil for an unknown target.
+        /// The index of the compare's target in `bounds`, or nil for an unknown target.
         let boundsIndex: Int?
 
         init(_ number: Int, of txn: TxnCommand) {
@@ -36,8 +36,8 @@ public struct CompareEvaluation: Sendable {
     private let request: [UInt8]
     private let revision: Revision
     private var members: [Member] = []
-    /// Members with a non-empty range, sorted by the start and by the end of the range. Those without an end are only
-    /// in the first list.
+    /// The indexes in `members` of the compares with a non-empty range, sorted by the range's start and by its end. A
+    /// range without an end appears only in `byStart`.
     private var byStart: [Int] = []
     private var byEnd: [Int] = []
     private var started = 0
@@ -48,15 +48,15 @@ public struct CompareEvaluation: Sendable {
     private var next: [UInt8]?
     /// The bounds set by the active compares of each target, indexed like `CompareBounds.targets`.
     private var bounds: [CompareBounds] = []
-    /// By the index in the transaction's compares.
+    /// Whether each compare holds, keyed by its index among the transaction's compares.
     private var outcomes: [Int: Bool] = [:]
 
-    /// Nil when the transaction has no such compare.
-    /// - Parameter revision: the compares see everything through it.
+    /// Prepares the walk. Fails if the transaction has no compare of a key range.
+    /// - Parameter revision: the newest revision that the compares see.
     init?(_ txn: TxnCommand, in request: [UInt8], at revision: Revision) {
         self.request = request
         self.revision = revision
-        // Includes the branches that will not be chosen, because the choice is not known yet.
+        // The compares of all branches are included, because it is not yet known which branches will be chosen.
         members = txn.compares.indices.filter { !txn.compares[$0].rangeEnd.isEmpty }.map { Member($0, of: txn) }
         if members.isEmpty { return nil }
         func isOpen(_ end: Range<Int>) -> Bool { end.count == 1 && request[end.lowerBound] == 0 }
@@ -107,7 +107,8 @@ public struct CompareEvaluation: Sendable {
         return true
     }
 
-    /// - Returns: false when there are no further keys.
+    /// Checks the keys starting at `from`, until no compare is active or the budget is spent.
+    /// - Returns: false when the index has no further keys.
     private mutating func walk(
         in store: KeyValueStore, from: [UInt8], _ budget: inout ReadBudget
     ) throws(StoreError) -> Bool {
@@ -132,7 +133,8 @@ public struct CompareEvaluation: Sendable {
         return goesOn
     }
 
-    /// Begins and ends ranges up to a key.
+    /// Activates the compares whose range starts at or before the key in `slot`, and ends those whose range ends there
+    /// or earlier.
     private mutating func reach(_ keys: KeyBlock, _ slot: Int) {
         func isReached(_ range: Range<Int>) -> Bool {
             keys.compare(slot, to: request.span.bytes.extracting(range)) >= 0

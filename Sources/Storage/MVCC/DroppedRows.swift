@@ -1,10 +1,10 @@
 internal import Base
 internal import MartletBackend
 
-/// The rows whose revisions a compaction has dropped from the index. They leave the file oldest first: after a crash a
-/// put must not have lost the tombstone that ended it.
+/// A queue of the rows whose revisions a compaction has dropped from the index. The rows are removed from the file
+/// oldest first, so that a crash cannot leave a put without the tombstone that deleted it.
 struct DroppedRows: Sendable {
-    /// The histories of busy keys, which are too long to sort in the step that drops them.
+    /// The histories of frequently changed keys, which are too long to sort in the step that drops them.
     private var unsorted: [ArraySlice<RevisionHistory.Entry>] = []
     private var sorted: MinHeap<RevisionHistory.Entry> = MinHeap()
 

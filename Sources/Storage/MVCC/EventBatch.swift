@@ -10,20 +10,22 @@ public struct EventBatch: Sendable {
         public var key: Range<Int>
         /// The fields of an `mvccpb.Event` except `prev_kv`.
         public var fields: Range<Int>
-        /// The end of field `prev_kv`, which follows `fields`; equal to the end of `fields` if there is none.
+        /// The end offset of field `prev_kv`, which follows `fields`. It equals the end of `fields` if the event has no
+        /// previous value.
         public var previousEnd: Int
     }
 
-    /// The first revision that it covers.
+    /// The first revision that the batch covers.
     public let first: Int64
-    /// The last revision that it covers: it contains all changes from `first` through `last` that match `keys`.
+    /// The last revision that the batch covers. The batch contains all changes from `first` through `last` that match
+    /// `keys`.
     public internal(set) var last: Int64
     /// The keys whose events include their previous values.
     public let withPrevious: KeyRangeSet
-    /// The keys whose changes it has; nil for all keys.
+    /// The keys whose changes the batch includes, or nil for all keys.
     public let keys: KeyRangeSet?
     public internal(set) var bytes: [UInt8] = []
-    /// In order of revision.
+    /// The batch's events in order of revision.
     public internal(set) var events: [Event] = []
     /// The next row to visit.
     var next: Revision

@@ -1,19 +1,20 @@
 internal import Base
 
-/// A Bloom filter of the keys that have history. Any other key has one row, so a hash need not look it up in the index,
-/// where each lookup waits for the memory.
+/// A Bloom filter of the keys that have history. Any other key has exactly one row, so hashing the store can skip its
+/// look-up in the index, which would stall on cache misses.
 struct HistoryFilter: Sendable {
-    /// More keys, or more bytes of them, would take too long for one iteration.
+    /// The most keys for which a filter is built. With more keys, or more than `byteLimit` bytes of them, building it
+    /// would take too long for one iteration.
     private static let keyLimit: Int = 50_000
     private static let byteLimit: Int = 8 << 20
 
     private var words: [UInt64]
 
-    /// Nil if too many keys have history. O(leaves + keys with history).
+    /// Builds the filter from the index. Fails if too many keys have history. O(leaves + keys with history).
     init?(_ index: KeyIndex) {
         let count: Int = index.tally(of: index.root, level: index.height).withHistory
         guard count <= Self.keyLimit else { return nil }
-        // At 16 bits a key, one in 16 of the others is looked up in vain.
+        // With 16 bits for each key, one in 16 of the keys without history is a false positive.
         words = Array(repeating: 0, count: 1 + count / 4)
         var bytes: Int = 0
         for number in index.leaves.indices where index.leaves[number].tally.withHistory > 0 {

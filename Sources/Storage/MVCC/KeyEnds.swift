@@ -1,10 +1,10 @@
-/// The positions of keys that lie one after the other in an array.
+/// The offsets of keys that are packed one after the other into a byte array.
 ///
-/// Each end is stored modulo 2³², because the index has one for every key. A single key is shorter than that, so the
-/// difference of two neighbours is always a key's length.
+/// Each end offset is stored modulo 2³² to save memory, because the index has one for every key. A single key is
+/// shorter than 2³² bytes, so the wrapping difference of two neighbours is always a key's length.
 package struct KeyEnds: Sendable {
     private var ends: [UInt32] = []
-    /// Bytes of all keys.
+    /// The total length of all keys in bytes.
     private var total: Int = 0
 
     package init(capacity: Int = 0) { ends.reserveCapacity(capacity) }
@@ -35,7 +35,7 @@ package struct KeyEnds: Sendable {
         total += size
     }
 
-    /// Adds those keys of `other` at the end.
+    /// Appends the keys of `other` at `positions`.
     package mutating func append(_ positions: Range<Int>, of other: KeyEnds) {
         for i in positions {
             total += Int(other.size(at: i))

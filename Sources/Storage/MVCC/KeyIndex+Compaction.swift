@@ -13,7 +13,7 @@ extension KeyIndex {
         var visited = 0
         while let key = next, visited < limit {
             guard let (path, leaf) = firstLeafWithHistory(from: key) else { return nil }
-            // Read before the leaf changes: the next leaf may be merged into this one.
+            // Find the next leaf's key before this leaf changes, because the next leaf may be merged into this one.
             next = nextLeafKey(path)
             visited += leaves[leaf].tally.withHistory
             compactLeaf(leaf, at: revision, &rows)
@@ -32,7 +32,7 @@ extension KeyIndex {
         }
     }
 
-    /// The leaf of `key` or the first after it that has history. O(log n).
+    /// Returns the first leaf with history at or after the leaf of `key`, and the path to it. O(log n).
     private func firstLeafWithHistory(from key: [UInt8]) -> (path: [Step], leaf: Int)? {
         var path: [Step] = path(to: key.span.bytes)
         var node: Int = path.last.map { branches[$0.branch].children[$0.child] } ?? root

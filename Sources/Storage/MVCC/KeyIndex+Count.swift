@@ -1,14 +1,15 @@
 internal import Base
 
-// Every page of a list reports how many keys follow it, so nodes know how many keys exist below them.
+// Every page of a paginated range reports how many keys follow it. To make that cheap, each node of the index keeps a
+// count of the keys below it.
 extension KeyIndex {
-    /// A summary of some keys.
+    /// A summary of the keys below one node of the index, which lets counts, searches and compactions skip the node.
     struct Tally: Sendable {
-        /// Keys whose newest revision is no tombstone.
+        /// The number of keys whose newest revision is not a tombstone.
         var live: Int = 0
-        /// None of the keys was created or deleted after this main revision. Updates do not move it.
+        /// A main revision after which none of the keys was created or deleted. Updates of a key do not raise it.
         var changed: Int64 = 0
-        /// Keys of which a compaction may remove something: an older revision, or their tombstone.
+        /// The number of keys of which a compaction may remove something: an older revision, or their tombstone.
         var withHistory: Int = 0
         /// Bounds of the create revisions of the keys that exist.
         var created: CreationBounds = CreationBounds()
@@ -29,12 +30,14 @@ extension KeyIndex {
             created.add(other.created)
         }
 
-        /// The keys that exist for a read that sees everything through `revision`; nil if that is not `live`.
+        /// Returns the number of keys that exist at `revision`, or nil if keys may have been created or deleted since,
+        /// so that `live` does not apply.
         func count(at revision: Revision) -> Int? {
             changed < revision.main || changed == revision.main && revision.sub == .max ? live : nil
         }
     }
 
+    /// Returns the tally of a leaf or a branch.
     /// - Parameter level: 0 for a leaf, one more for each branch above it.
     func tally(of node: Int, level: Int) -> Tally { level == 0 ? leaves[node].tally : branches[node].tally }
 
@@ -42,7 +45,8 @@ extension KeyIndex {
         if level == 0 { leaves[node].parent = parent } else { branches[node].parent = parent }
     }
 
-    /// Restores invariant 4 after children have moved into or out of a branch.
+    /// Recomputes a branch's tally and its children's parent links (invariant 4 of `KeyIndex`), after children have
+    /// moved into or out of the branch.
     mutating func adoptChildren(of branch: Int, level: Int) {
         var sum: Tally = Tally()
         for child in branches[branch].children {
@@ -60,17 +64,17 @@ extension KeyIndex {
         }
     }
 
-    /// The progress of a count.
+    /// The progress of counting the keys of a range, which may take several slices.
     struct Count {
         let revision: Revision
         var budget: ReadBudget
         var keys: Int = 0
-        /// Where to continue, if the budget did not suffice.
+        /// The key at which the count continues, if the budget did not suffice.
         var next: [UInt8]?
     }
 
-    /// Counts the keys of a range that exist at a revision; at least those of one leaf, whatever the budget is.
-    /// - Parameter end: as in a request.
+    /// Counts the keys of a range that exist at a revision. It counts at least one leaf, whatever the budget is.
+    /// - Parameter end: the `range_end` of a request.
     /// - Complexity: O(log n), and as much again for each key that was created or deleted after the revision.
     func count(from start: RawSpan, to end: RawSpan, _ count: inout Count) {
         if end.byteCount == 0 {

@@ -1,7 +1,7 @@
 internal import Base
 
-// Every step of a lock or an election asks for the oldest or the newest key of its queue. Nodes know the create
-// revisions below them, so that such a request need not visit the whole queue.
+// Every step of a lock or an election asks for the oldest or the newest key of its queue. Each node of the index keeps
+// bounds on the create revisions below it, so that such a request need not visit the whole queue.
 extension KeyIndex {
     /// Bounds of the create revisions of some existing keys. A deletion leaves them too wide, which is safe, and the
     /// next search that passes narrows them.
@@ -19,7 +19,7 @@ extension KeyIndex {
     /// revision are in key order.
     struct CreationSearch {
         struct Match {
-            /// The lower rank comes first in the search's order.
+            /// The key's place in the search's order: a lower rank comes first.
             let rank: Int64
             let key: ArraySlice<UInt8>
             let visible: VisibleRevision
@@ -40,7 +40,7 @@ extension KeyIndex {
             let oldest = max(bounds.oldest, admitted.oldest)
             let newest = min(bounds.newest, admitted.newest)
             guard oldest <= newest else { return nil }
-            // The complement reverses the order, and unlike a negation it cannot overflow.
+            // The bitwise complement reverses the order, and unlike a negation it cannot overflow.
             let rank = isDescending ? ~newest : oldest
             return matches.count == wanted && rank > matches[wanted - 1].rank ? nil : rank
         }
@@ -87,7 +87,7 @@ extension KeyIndex {
         }
         for (_, number) in promising.sorted(by: <) {
             let child = branches[node].children[number]
-            // The matches in its siblings may have made this child useless.
+            // Check the rank again: matches found in earlier siblings may rule out this child.
             guard rank(of: child, level: level - 1, search) != nil else { continue }
             let isComplete = self.search(
                 below: child, level: level - 1, start, end, holdsStart: holdsStart && number == first,
@@ -111,8 +111,9 @@ extension KeyIndex {
         return true
     }
 
-    /// The best rank below a node; nil if the search can skip it. The bounds describe the keys that exist now, so they
-    /// say nothing about a node whose keys were others at the search's revision.
+    /// Returns the best rank that a key below `node` can have, or nil if the search can skip the node. The bounds
+    /// describe the keys that exist now, so a node whose keys have changed since the search's revision is never
+    /// skipped.
     private func rank(of node: Int, level: Int, _ search: CreationSearch) -> Int64? {
         let tally = tally(of: node, level: level)
         return tally.count(at: search.revision) == nil ? .min : search.rank(within: tally.created)

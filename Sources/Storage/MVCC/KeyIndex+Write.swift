@@ -3,7 +3,7 @@ internal import MartletBackend
 
 extension KeyIndex {
     /// Records a put of `key` at `revision`, which must be after all revisions of the key.
-    /// - Returns: the record before, if there was one, and the one now.
+    /// - Returns: the key's previous record, if it had one, and its new record.
     @discardableResult
     mutating func put(_ key: RawSpan, at revision: Revision, hasLease: Bool) -> (old: KeyRecord?, new: KeyRecord) {
         let (position, found) = seek(key)
@@ -21,7 +21,7 @@ extension KeyIndex {
         return (old, record)
     }
 
-    /// Ends the key at `position` with a tombstone. Keeps all positions valid.
+    /// Marks the key at `position` as deleted by a tombstone. All positions in the index stay valid.
     mutating func tombstone(at position: Position, _ revision: Revision) {
         let old = leaves[position.leaf].records[position.slot]
         precondition(!old.isTombstone, "a tombstone at \(revision) on a tombstone at \(old.modified)")
@@ -33,7 +33,7 @@ extension KeyIndex {
         var change: Tally = Tally(record)
         change.live -= Tally(old).live
         change.withHistory -= Tally(old).withHistory
-        // Most changes are further updates, which leave the tallies alone.
+        // Most changes update a key that already has history, which does not change the tallies.
         guard
             change.live != 0 || change.withHistory != 0 || record.created != old.created
                 || change.changed > leaves[position.leaf].tally.changed
@@ -83,7 +83,7 @@ extension KeyIndex {
         let left = position.leaf
         add(Tally(record), above: left)
         let isAppend = position.slot == leaves[left].count
-        // Keys inserted in ascending order fill each leaf completely.
+        // An append leaves the old leaf full, so that keys inserted in ascending order fill each leaf completely.
         let cut = isAppend ? leaves[left].count : leaves[left].count / 2
         var right = Leaf()
         right.keys = leaves[left].keys.split(at: cut, capacity: 0)

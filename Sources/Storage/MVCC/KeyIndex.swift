@@ -20,7 +20,7 @@ struct KeyIndex: Sendable {
         var records: [KeyRecord] = []
         /// The leaf with the next larger keys, -1 for the last one.
         var next = -1
-        /// -1 for the root.
+        /// The number of the parent branch, or -1 if this leaf is the root.
         var parent: Int = -1
         var tally: Tally = Tally()
 
@@ -38,7 +38,7 @@ struct KeyIndex: Sendable {
             tally.add(Tally(record))
         }
 
-        /// O(count).
+        /// Recomputes the leaf's tally from its records. O(count).
         mutating func recount() {
             tally = Tally()
             for record in records { tally.add(Tally(record)) }
@@ -48,11 +48,11 @@ struct KeyIndex: Sendable {
     struct Branch: Sendable {
         var separators = KeyBlock()
         var children: [Int] = []
-        /// -1 for the root.
+        /// The number of the parent branch, or -1 if this branch is the root.
         var parent: Int = -1
         var tally: Tally = Tally()
 
-        /// Invariant 2 of `KeyIndex`, as far as the counts show it.
+        /// Whether the branch has one separator fewer than children, as invariant 2 of `KeyIndex` requires.
         var isWellFormed: Bool { separators.count + 1 == children.count }
     }
 
@@ -72,14 +72,14 @@ struct KeyIndex: Sendable {
     var branches: [Branch] = []
     var freeLeaves: [Int] = []
     var freeBranches: [Int] = []
-    /// A leaf if `height` is 0, else a branch.
+    /// The number of the root node, which is a leaf if `height` is 0 and a branch otherwise.
     var root = 0
-    /// Levels of branches above the leaves.
+    /// The number of levels of branches above the leaves.
     var height = 0
     var history = RevisionHistory()
-    /// Keys in the tree, including deleted ones.
+    /// The number of keys in the tree, including deleted ones.
     var count = 0
-    /// Keys whose newest revision is no tombstone.
+    /// The number of keys whose newest revision is not a tombstone.
     var liveCount: Int { tally(of: root, level: height).live }
 
     init() {}
@@ -165,7 +165,7 @@ struct KeyIndex: Sendable {
         }
     }
 
-    /// Bytes of the arrays behind it, without the allocator's overhead. O(keys / leaf capacity).
+    /// The bytes allocated for the tree's arrays, without the allocator's overhead. O(keys / leaf capacity).
     var allocatedBytes: Int {
         var bytes = leaves.capacity * MemoryLayout<Leaf>.stride + branches.capacity * MemoryLayout<Branch>.stride
         for leaf in leaves {

@@ -6,18 +6,19 @@ public struct KeyRange: Hashable, Sendable {
     /// The first key after the range; nil for no end.
     public var end: [UInt8]?
 
-    /// - Parameter rangeEnd: as in a `RangeRequest`: empty for one key, `[0]` for all from it on.
+    /// Creates the range that a request's `key` and `range_end` describe.
+    /// - Parameter rangeEnd: empty for the single key, `[0]` for all keys from `key` on.
     public init(key: [UInt8], rangeEnd: [UInt8]) {
         start = key
         end = rangeEnd.isEmpty ? key + [0] : rangeEnd == [0] ? nil : rangeEnd
     }
 
-    /// Whether `start` is the only key in it. O(length).
+    /// Whether `start` is the only key in the range. O(length).
     public var isSingleKey: Bool {
         end.map { $0.count == start.count + 1 && $0.last == 0 && $0.starts(with: start) } ?? false
     }
 
-    /// Whether it contains no key, because its end is not after its start.
+    /// Whether the range contains no key, because its end is not after its start.
     public var isEmpty: Bool { end.map { !precedes(start, $0) } ?? false }
 
     public func contains(_ key: ArraySlice<UInt8>) -> Bool { contains(key.span.bytes) }

@@ -5,13 +5,13 @@ public struct KeyRangeSet: Equatable, Sendable {
     /// The set of all keys.
     public static let all: KeyRangeSet = KeyRangeSet([KeyRange(key: [], rangeEnd: [0])])
 
-    /// Disjoint and ascending; adjacent ranges are merged.
+    /// The ranges of the set, disjoint and ascending. Adjacent ranges are merged.
     package private(set) var ranges: [KeyRange] = []
 
     /// The empty set.
     public init() {}
 
-    /// O(n log n).
+    /// Creates the union of `parts`, which may overlap. O(n log n).
     public init(_ parts: [KeyRange]) {
         for part in parts.sorted(by: { precedes($0.start, $1.start) }) {
             guard let last = ranges.last, !last.endsBefore(part.start) else {
@@ -26,14 +26,14 @@ public struct KeyRangeSet: Equatable, Sendable {
 
     public var isEmpty: Bool { ranges.isEmpty }
 
-    /// Adds a range. A set that would have more than `limit` separate ranges becomes that of all keys.
+    /// Adds a range. If the set would then have more than `limit` separate ranges, it becomes the set of all keys.
     package mutating func insert(_ range: KeyRange, limit: Int) {
         guard !range.isEmpty, !covers(range) else { return }
         self = KeyRangeSet(ranges + [range])
         if ranges.count > limit { self = .all }
     }
 
-    /// O(log n).
+    /// Whether a range of the set contains `key`. O(log n).
     public func contains(_ key: ArraySlice<UInt8>) -> Bool { contains(key.span.bytes) }
 
     func contains(_ key: RawSpan) -> Bool { last(startingBy: key)?.contains(key) ?? false }

@@ -2,13 +2,13 @@ internal import Base
 
 /// The index entry of a key: its newest revision and a reference to the older ones.
 ///
-/// 32 bytes, because there is one for each key. A key with a single revision needs no memory beyond this record and its
-/// key bytes.
+/// The record is packed into 32 bytes, because there is one for each key. A key with a single revision needs no memory
+/// beyond this record and its key bytes.
 struct KeyRecord: Sendable {
     var modifiedMain: Int64
     /// Main revision that created the current generation; 0 for a tombstone.
     var created: Int64
-    /// Puts in the current generation; 0 for a tombstone.
+    /// The number of puts in the key's current generation, or 0 for a tombstone.
     var version: Int64
     private var subAndLease: UInt32
     /// The slot in `RevisionHistory`; 0 when there are no older revisions.
@@ -42,7 +42,8 @@ struct KeyRecord: Sendable {
 /// A key's revision that is visible to a read.
 struct VisibleRevision: Sendable {
     var modified: Revision
-    /// Zero if this is not the key's newest revision; the value is then in the row.
+    /// The key's create revision. Like `version`, it is zero unless this is the key's newest revision, and must then be
+    /// read from the row.
     var created: Int64
     var version: Int64
 

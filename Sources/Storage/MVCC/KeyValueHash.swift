@@ -3,7 +3,7 @@ internal import MartletBackend
 
 /// A hash over the rows of bucket `key` up to a revision. Format: docs/formats/backend.md, "Hashes".
 public struct KeyValueHash: Sendable, Equatable {
-    /// CRC-32C.
+    /// The CRC-32C of the rows.
     public var hash: UInt32
     /// The compaction revision of the store; −1 for none.
     public var compactRevision: Int64

@@ -3,9 +3,10 @@ internal import MartletBackend
 internal import MartletEtcdProto
 
 extension KeyValueStore {
-    /// Up to this size a compaction's hash costs next to nothing, so `HashKV` answers exactly as etcd's does.
+    /// The store size up to which every compaction records a hash. The hash costs almost nothing then, and `HashKV`
+    /// answers exactly as etcd does.
     private static let alwaysHashedBytes: Int = 32 << 20
-    /// About so many bytes of rows are removed in one commit, which has to read their pages.
+    /// The approximate number of bytes of rows that one commit removes. The commit has to read their pages.
     private static let removedBytesPerCommit: Int = 64 << 20
 
     /// Drops the history at or below `revision`, except for what a read at `revision` needs. Reads below it fail
@@ -30,18 +31,18 @@ extension KeyValueStore {
     /// Whether `compactStep` has work.
     public var isCompacting: Bool { compaction.running != nil }
 
-    /// The revision of the compaction that `compactStep` works on. Earlier reads at an older revision must have ended
-    /// before its first step.
+    /// The revision of the compaction that `compactStep` works on. Reads that began earlier at an older revision must
+    /// have ended before the compaction's first step.
     public var compactingRevision: Int64? { compaction.running?.revision }
 
     /// The newest compaction whose history is gone from the backend file; −1 for none.
     public var removedRevision: Int64 { compaction.removedRevision(after: backend.commits) ?? compactRevision }
 
-    /// The bytes that count towards the quota. Changes that wait for the disk count only while the file lacks no
-    /// compaction, because most of them may be history that is removed already.
+    /// The bytes that count towards the quota. Buffered changes count only while every compaction is completely in the
+    /// file, because otherwise most of them may be history that is already compacted.
     public var bytesForQuota: Int { removedRevision == compactRevision ? backend.liveBytes : backend.sizeInUse }
 
-    /// Whether a compaction has finished, and ``removedRevision`` waits for a commit.
+    /// Whether a compaction has finished in memory, but needs a commit before ``removedRevision`` advances.
     public var hasUnwrittenRemoval: Bool { compaction.hasUnwrittenRemoval(after: backend.commits) }
 
     /// Default size of a slice: about 0.1 ms of work, less than 1 ms even on slow machines.
@@ -68,7 +69,7 @@ extension KeyValueStore {
         case .hash(let start):
             guard droppedRows.sort(limit: limit) else { break }
             let next: Revision? = try hashRows(&task, from: start, limit: limit)
-            // Rows that still wait for a commit are then never written.
+            // Remove rows as soon as they are hashed, so that those still in the write buffer are never written.
             _ = try removeRows(before: next ?? .end(of: task.revision), limit: limit)
             task.phase = next.map { .hash(from: $0) } ?? .rows
         case .rows:
@@ -107,7 +108,7 @@ extension KeyValueStore {
             }
         } catch {
             guard case .damaged = error else { throw .backend(error) }
-            // The compaction goes on without a hash, since later ones wait for it.
+            // After a damaged page this compaction continues without a hash, because later compactions wait for it.
             task.recordsHash = false
             return nil
         }
@@ -116,8 +117,8 @@ extension KeyValueStore {
         return next
     }
 
-    /// Removes the oldest of the dropped rows. It reads them only for the ledger.
-    /// - Returns: whether all before `end` are removed.
+    /// Removes up to `limit` of the oldest dropped rows. A row is read only if the space ledger has counted it.
+    /// - Returns: whether all dropped rows before `end` are removed.
     private func removeRows(before end: Revision, limit: Int) throws(StoreError) -> Bool {
         for _ in 0..<limit {
             guard let row = droppedRows.popFirst(before: end) else { return true }
@@ -156,15 +157,15 @@ extension KeyValueStore {
 }
 
 extension KeyIndex {
-    /// Whether a compaction at `revision` keeps a row from at or before it: its key's newest one, unless that is a
-    /// tombstone from before `revision`.
+    /// Whether a compaction at `revision` keeps a row that is not newer than `revision`. The compaction keeps the
+    /// newest such row of each key, unless that row is a tombstone from before `revision`.
     func keeps(_ row: RowKey, _ value: Span<UInt8>, compactedAt revision: Int64) throws(BackendError) -> Bool {
         precondition(row.revision.main <= revision, "a compaction at \(revision) decides on row \(row.revision)")
         if row.isTombstone, row.revision.main < revision { return false }
         return try newest(of: row, value, through: revision) == row
     }
 
-    /// The newest revision through `revision` of the key of a row.
+    /// Returns the newest row, not after `revision`, of the key that is stored in `value`.
     func newest(of row: RowKey, _ value: Span<UInt8>, through revision: Int64) throws(BackendError) -> RowKey? {
         do throws(WireError) {
             let key = try StoredKeyValue.keyRange(in: value)
@@ -178,8 +179,8 @@ extension KeyIndex {
 extension RowKey {
     /// Whether a hash includes the row, in a store compacted at `compactRevision`.
     /// - Parameters:
-    ///   - keepsAny: whether the set of kept revisions is not empty; if it is empty, it is ignored.
-    ///   - isKept: whether the set contains this revision.
+    ///   - keepsAny: whether any key has a revision that is kept. If none has, `isKept` is ignored.
+    ///   - isKept: whether this row is one of the kept revisions.
     func isHashed(compactedAt compactRevision: Int64, keepsAny: Bool, isKept: Bool) -> Bool {
         if revision.main <= compactRevision, keepsAny, !isKept { return false }
         return !(revision.main == compactRevision && isTombstone)

@@ -12,10 +12,10 @@ enum UnfinishedWrite {
 /// The progress of deleting a range.
 struct RangeDeletion {
     let command: DeleteRangeCommand
-    /// The state before it, which has the previous values.
+    /// The revision just before the deletion, at which the previous values are read.
     let sees: Revision
     fileprivate(set) var count: Int = 0
-    /// Where it continues; nil at its start.
+    /// The key at which the deletion continues, or nil if it has not begun.
     fileprivate var next: [UInt8]?
 
     init(_ command: DeleteRangeCommand, sees: Revision) {
@@ -24,13 +24,16 @@ struct RangeDeletion {
     }
 }
 
-// Deletions, which may take many calls. Their revision is published with the last one, so readers see all or none.
+// A large deletion may take many calls. Its revision is published by the last call, so readers see either all of the
+// deletion or none of it.
 extension KeyValueStore {
-    /// Whether a write has stopped at the end of a budget that divides writes. Until ``continueWrite(_:into:)`` has
-    /// finished it, the store takes no other change, and the backend makes no commit. Reads and compactions go on.
+    /// Whether a write has paused because its budget ran out (see ``ReadBudget/dividesWrites``). Until
+    /// ``continueWrite(_:into:)`` has finished the write, the store takes no other change, and the backend makes no
+    /// commit. Reads and compactions go on.
     package var isWriting: Bool { unfinished != nil }
 
-    /// - Returns: as the call that began the write.
+    /// Continues the paused write as far as the budget allows.
+    /// - Returns: a run for the remaining reads of the response, as the call that began the write would.
     package func continueWrite(_ budget: inout ReadBudget, into out: inout [UInt8]) throws(StoreError) -> ReadRun? {
         guard let (write, made) = unfinished.take() else { preconditionFailure("no write is unfinished") }
         changes = made
@@ -75,7 +78,7 @@ extension KeyValueStore {
         return try finish(ReadRun(bytes, header, keeping: deletion.sees.main, response), &budget, into: &out)
     }
 
-    /// Deletes the next keys of a range; it visits one at least.
+    /// Deletes the next keys of a range. It visits at least one key, whatever the budget is.
     /// - Returns: whether the range is done.
     func delete(_ deletion: inout RangeDeletion, in bytes: [UInt8], _ budget: inout ReadBudget) -> Bool {
         let start: ArraySlice<UInt8> = deletion.next?[...] ?? bytes[deletion.command.key]
@@ -108,7 +111,7 @@ extension KeyValueStore {
         return next == nil
     }
 
-    /// Deletes a key that is detached from its lease.
+    /// Writes a tombstone for the key at `position`. The caller has already detached the key from its lease.
     func deleteRow(at position: KeyIndex.Position) {
         let revision = nextRevision
         backend.putTombstone(revision, key: index.leaves[position.leaf].keys.key(at: position.slot))
@@ -120,7 +123,8 @@ extension KeyValueStore {
 
     // MARK: Leases
 
-    /// Revokes like `revokeLease`, and appends an encoded `LeaseRevokeResponse` once that is finished.
+    /// Begins to revoke a lease like `revokeLease`, and appends an encoded `LeaseRevokeResponse` once all of its keys
+    /// are deleted.
     package func beginRevocation(
         _ id: LeaseID, header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) {
@@ -135,7 +139,8 @@ extension KeyValueStore {
         header.append(to: &out)
     }
 
-    /// Deletes the next keys of a lease, one at least. After the last it deletes the lease and ends the transaction.
+    /// Deletes the next keys of a lease, at least one. After the last key it deletes the lease and ends the
+    /// transaction.
     /// - Returns: whether the lease is gone.
     func removeLease(_ id: LeaseID, _ budget: inout ReadBudget) -> Bool {
         var isFirst: Bool = true

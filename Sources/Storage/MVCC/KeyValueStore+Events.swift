@@ -6,13 +6,13 @@ extension KeyValueStore {
     /// Default size of a slice of `readEvents`: about 0.3 ms of work.
     public static let eventSlice = 1000
 
-    /// Appends the next changes to a batch. It reads them from the rows.
+    /// Reads the next changes from the rows, and appends them to a batch.
     ///
     /// - Parameters:
-    ///   - limit: size of the slice. A row counts 1 plus 1 for each KiB. The call ends with the row that reaches the
-    ///     limit. One that begins inside a revision ends with it at the latest: otherwise no slice might leave the
-    ///     batch complete.
-    ///   - byteLimit: a batch of this size gets no further revision.
+    ///   - limit: the size of the slice. A row counts 1 plus 1 for each KiB, and the call ends with the row that
+    ///     reaches the limit. A call that begins inside a revision stops at the end of that revision at the latest;
+    ///     otherwise every slice might end inside a revision.
+    ///   - byteLimit: the size at which the batch gets no further revision.
     ///   - includingCompacted: whether a first revision below the compacted one is allowed, because the caller delays
     ///     the removal of its rows.
     /// - Returns: whether the batch holds only complete revisions. If not, call again before using it.
@@ -24,7 +24,7 @@ extension KeyValueStore {
         if !includingCompacted, batch.first < compactRevision { throw .rejected(.compacted) }
         var left = limit
         var stopped: Revision?
-        // Moved out of the caller's variable, so that the arrays are changed in place.
+        // The arrays are moved out of the batch, so that appending to them does not copy them.
         var bytes = [UInt8]()
         var events = [EventBatch.Event]()
         swap(&bytes, &batch.bytes)
@@ -104,7 +104,8 @@ extension KeyValueStore {
         return key
     }
 
-    /// A transaction may delete all keys from one on, and put one of them. That is a new key, without a previous value.
+    /// Whether the row is a put that creates its key after an earlier change in the same transaction. A transaction may
+    /// delete all keys from some key on and then put one of them; that key is new, and has no previous value.
     private static func createsAgain(_ row: RowKey, _ value: Span<UInt8>) -> Bool {
         row.revision.sub > 0 && !row.isTombstone
             && (try? StoredKeyValue(decoding: value))?.createRevision == row.revision.main

@@ -9,13 +9,13 @@ public struct HashRun: Sendable {
     fileprivate let revision: Int64
     /// The last main revision that the hash includes.
     fileprivate let last: Int64
-    /// The store's compaction revision at the start. A later compaction restarts the run.
+    /// The store's compaction revision when the run began. A later compaction restarts the run.
     fileprivate var compactRevision: Int64
     fileprivate var keepsAny: Bool
     /// The next row to visit.
     fileprivate var next = Revision.zero
     fileprivate var hash = KeyValueHash.Accumulator()
-    /// Later changes do not outdate it, since they come after `last`.
+    /// A filter of the keys that have history. Later writes do not invalidate it, because they come after `last`.
     fileprivate var filter: HistoryFilter?
     fileprivate var slices: Int = 0
 }
@@ -24,7 +24,8 @@ extension KeyValueStore {
     /// Default size of a slice: about 0.3 ms of work.
     public static let hashSlice = 2000
 
-    /// Begins to hash the rows up to `revision`, 0 for the current one. O(1), O(keys) if none of them exists there.
+    /// Begins to hash the rows up to `revision`, or up to the current revision for 0. O(1), but O(keys) if no key
+    /// exists at that revision.
     public func beginHash(_ revision: Int64) throws(StoreError) -> HashRun {
         if recordedHash(revision) == nil {
             if revision > currentRevision { throw .rejected(.futureRevision) }
@@ -53,7 +54,8 @@ extension KeyValueStore {
                 revision: run.revision, last: run.last, compactRevision: compactRevision,
                 keepsAny: index.hasAny(at: run.last))
         }
-        // A filter would cost a short hash more than it saves. While a compaction runs, the index lacks some rows.
+        // The filter is built only in the second slice, because it would cost a short hash more than it saves. It is
+        // not built during a compaction, when the index lacks some rows.
         run.slices += 1
         if run.slices == 2, compactRevision > 0, !isCompacting { run.filter = HistoryFilter(index) }
         let filter: HistoryFilter? = run.filter
@@ -73,10 +75,10 @@ extension KeyValueStore {
                 left -= 1 + value.count >> 10
                 var isKept = true
                 if row.revision.main <= compactRevision, !keepsAny {
-                    // All rows count, so those that a compaction has still to remove must not.
+                    // In this case the hash includes every row, so skip those that a compaction has yet to remove.
                     guard try index.keeps(row, value, compactedAt: compactRevision) else { return true }
                 } else if row.revision.main <= compactRevision, Self.mayHaveHistory(value, filter) {
-                    // Unlike in a compaction, a tombstone is never kept here.
+                    // Unlike the hash of a compaction, this hash never treats a tombstone as kept.
                     let newest = try index.newest(of: row, value, through: last)
                     isKept = !row.isTombstone && newest == row
                 }
@@ -119,8 +121,8 @@ extension KeyValueStore {
         try beginHash(try decoding { () throws(WireError) in try WireMessage(request).signed(1) })
     }
 
-    /// Notes a peer's `HashKVRequest`. One for the compaction revision shows that the leader compares the hashes of
-    /// compactions, so the next ones record theirs.
+    /// Takes note of a peer's `HashKVRequest`. A request for the compaction revision shows that the leader compares the
+    /// hashes of compactions, so the next compactions record their hashes.
     package func noteCheck(_ request: [UInt8]) {
         guard (try? WireMessage(request).signed(1)) == compactRevision else { return }
         hashedCompactions = max(hashedCompactions, CompactionState.hashLimit)

@@ -6,31 +6,33 @@ public import MartletEtcdProto
 struct RangeWalk: Sendable {
     /// When the keys of the range are counted.
     enum Counting: Sendable, Equatable {
-        /// As they are visited, and those beyond the limit after the last result.
+        /// The keys are counted as they are visited, and those beyond the limit are counted after the last result.
         case alongside
-        /// Before the first result, and that count is under way. A stream has to know its last result when it reaches
-        /// it, because the message with that result must also have the header, `more` and `count`.
+        /// The keys are counted before the first result, and that count is still in progress. A stream has to recognize
+        /// its last result, because the message with that result must also have the header, `more` and `count`.
         case ahead
-        /// The count before the first result has found so many keys.
+        /// The count before the first result has finished, and found this number of keys.
         case finished(Int)
     }
 
-    /// It sees everything through this revision.
+    /// The newest revision that the read sees.
     let revision: Revision
-    /// Existing keys, including those beyond the limit.
+    /// The number of existing keys found so far, including those beyond the limit.
     var count = 0
-    /// Those of them that pass the filters.
+    /// The number of visited keys that pass the request's filters.
     var admitted = 0
     /// The next key to visit; nil at the start.
     var next: [UInt8]?
     var hasSeenAll = false
-    /// The limit is reached: the remaining keys are only counted.
+    /// Whether the remaining keys are only counted and not returned, as they are once the limit is reached.
     var onlyCounts = false
     /// Sorts results that are not returned in key order.
     var sorter: ResultSorter?
-    /// Unless nil, the rows of results are left out, and their bytes are added up here.
+    /// The total bytes of the results' rows while the response is only measured and the rows are left out. It is nil
+    /// during a normal read.
     var measured: Int?
-    /// The mean size of the last part's results, by which the next part is planned; 0 if it is not to be planned.
+    /// The mean size of a result in the previous part, from which the next part is planned. With 0, the next part is
+    /// read without a plan.
     var rowBytes: Int = 0
     var counting: Counting = .alongside
 
@@ -83,11 +85,11 @@ extension KeyValueStore {
 
     /// Executes a range read and appends an encoded `RangeResponse`, without a time limit.
     /// - Parameters:
-    ///   - bytes: what the command's offsets refer to.
-    ///   - header: its revision is filled in here.
-    ///   - out: the response is appended; unchanged on an error.
-    /// - Complexity: O(log n + results), plus O(log n) for every key beyond the limit that was created or deleted
-    ///   after the revision of the read; O(keys in the range) with filters or another sort order.
+    ///   - bytes: the request bytes that the command's offsets refer to.
+    ///   - header: the response's header, whose revision is filled in here.
+    ///   - out: the buffer that the response is appended to. It is unchanged on an error.
+    /// - Complexity: O(log n + results), plus O(log n) for every key beyond the limit that was created or deleted after
+    ///   the revision of the read; O(keys in the range) with filters or another sort order.
     public func range(
         _ command: RangeCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
@@ -102,8 +104,8 @@ extension KeyValueStore {
             try decoding { () throws(WireError) in try RangeCommand(request) }, in: request, header: header, into: &out)
     }
 
-    /// Executes a read like `range` if the budget and its window suffice.
-    /// - Returns: otherwise a run that performs the rest; nothing is appended then.
+    /// Executes a read like `range`, as far as the budget and its part size allow.
+    /// - Returns: a run that performs the rest, in which case nothing is appended; nil if the response is complete.
     public func beginRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -140,7 +142,7 @@ extension KeyValueStore {
         }
     }
 
-    /// Resolves a requested revision: the read sees everything through the result.
+    /// Returns the newest revision that a read at `requested` sees. Zero or less requests the current state.
     func resolve(_ requested: Int64) throws(StoreError) -> Revision {
         if requested <= 0 {
             return changes > 0 ? Revision(main: readRevision, sub: changes - 1) : .end(of: currentRevision)
@@ -172,7 +174,7 @@ extension KeyValueStore {
     }
 
     /// Appends the next results of a range, and after the last one the remaining fields of a `RangeResponse`.
-    /// - Returns: whether that was all.
+    /// - Returns: whether the response is complete.
     func appendNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -195,8 +197,8 @@ extension KeyValueStore {
 
     // MARK: Results in key order
 
-    /// Like `appendNext`, for a walk that counts ahead. The call that appends the last result also appends the
-    /// remaining fields, however little budget is left.
+    /// Appends the next results like `appendNext`, for a walk that counts its keys first. The call that appends the
+    /// last result also appends the remaining fields, however little budget is left.
     private func appendNextOfStream(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -207,7 +209,8 @@ extension KeyValueStore {
             let keys: Int = walk.count
             walk = RangeWalk(command, at: walk.revision)
             walk.counting = .finished(keys)
-            // A slice that begins with a count has not had its rows brought into memory: see `RowsAhead`.
+            // If this slice only continued the count, its rows were not prefetched (see `RowsAhead`), so the results
+            // wait for the next slice.
             guard isFirstSlice else { return false }
         }
         guard case .finished(let keys) = walk.counting else { preconditionFailure("the keys have not been counted") }
@@ -220,8 +223,8 @@ extension KeyValueStore {
         return true
     }
 
-    /// Appends the next results in key order, each as field `field`.
-    /// - Returns: whether that was all.
+    /// Appends the next results in key order, each as protobuf field `field`.
+    /// - Returns: whether the walk has reached its end.
     func appendNextInKeyOrder(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], field: Int, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -243,7 +246,7 @@ extension KeyValueStore {
                 guard command.admits(modified: visible.modified.main, created: created) else { return true }
             }
             admitted += 1
-            // One more than the limit: it sets `more`.
+            // The first key beyond the limit is not returned. It is counted in `admitted` only to set `more`.
             guard admitted <= limit else { return false }
             let start = out.count
             if measured != nil, !command.keysOnly {
@@ -260,8 +263,8 @@ extension KeyValueStore {
     }
 
     /// Passes the next existing keys of a range to `body`, numbered from 1, until the budget is spent. After `body`
-    /// returns false the remaining keys are only counted, unless that has been done ahead.
-    /// - Returns: whether that were all.
+    /// returns false the remaining keys are only counted, unless they were counted before the first result.
+    /// - Returns: whether the walk has reached its end.
     @inline(__always)
     func visitNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
@@ -309,7 +312,7 @@ extension KeyValueStore {
     }
 
     /// Counts the next keys of a range.
-    /// - Returns: whether that were all.
+    /// - Returns: whether all keys of the range are counted.
     private func countNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget
     ) -> Bool {
@@ -338,7 +341,7 @@ extension KeyValueStore {
         _ visible: VisibleRevision, at position: KeyIndex.Position, _ command: RangeCommand, field: Int,
         to out: inout [UInt8]
     ) throws(StoreError) {
-        // The index does not store the metadata of older revisions.
+        // The row is needed for a value, and also for an older revision, whose metadata the index does not store.
         guard command.keysOnly else { return try appendRow(visible.modified, field: field, to: &out) }
         guard visible.isNewest, command.sortTarget != .value else {
             return try appendKey(visible.modified, command, field: field, to: &out)
@@ -355,7 +358,8 @@ extension KeyValueStore {
         _ revision: Revision, _ command: RangeCommand, field: Int, to out: inout [UInt8]
     ) throws(StoreError) {
         var row = try readRow(revision)
-        // As in etcd, which takes these results from its index, without leases, unless it sorts by value.
+        // etcd takes keys-only results from its index, which has no leases, unless it sorts by value. We omit the lease
+        // in the same cases.
         if command.sortTarget != .value { row.lease = 0 }
         let key = scratch[row.key]
         Wire.appendBytesHeader(field, count: row.encodedSize(keyCount: key.count, valueCount: 0), to: &out)
@@ -364,7 +368,7 @@ extension KeyValueStore {
 
     // MARK: Rows
 
-    /// Appends the stored row of a revision in the index.
+    /// Appends the stored row of a revision that the index lists, as protobuf field `field`.
     func appendRow(_ revision: Revision, field: Int, to out: inout [UInt8]) throws(StoreError) {
         do throws(BackendError) {
             guard try backend.appendRow(revision, field: field, to: &out) else { throw .missingRow(revision) }
@@ -382,7 +386,8 @@ extension KeyValueStore {
         }
     }
 
-    /// Reads the row of a revision in the index into `scratch`; the result's offsets refer to it.
+    /// Copies the row of a revision that the index lists into `scratch`, and decodes it. The offsets in the result
+    /// refer to `scratch`.
     func readRow(_ revision: Revision) throws(StoreError) -> StoredKeyValue {
         scratch.removeAll(keepingCapacity: true)
         do throws(BackendError) {
@@ -400,7 +405,7 @@ extension KeyValueStore {
         }
     }
 
-    /// Runs a decoder of a request.
+    /// Runs `body` to decode a request, and turns its error into `StoreError.malformed`.
     func decoding<Command>(_ body: () throws(WireError) -> Command) throws(StoreError) -> Command {
         do throws(WireError) {
             return try body()
@@ -411,6 +416,7 @@ extension KeyValueStore {
 }
 
 extension Revision {
-    /// Everything that happened through main revision `main`.
+    /// Returns the last possible revision within main revision `main`. A read at the result sees all changes through
+    /// `main`.
     static func end(of main: Int64) -> Revision { Revision(main: main, sub: .max) }
 }

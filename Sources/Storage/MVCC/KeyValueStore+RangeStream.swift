@@ -9,21 +9,22 @@ internal import MartletEtcdProto
 public final class RangeCursor: Sendable {
     /// The bytes that the commands' offsets refer to.
     let request: [UInt8]
-    /// Has the store's revision when the response began.
+    /// The response's header, with the revision that the store had when the response began.
     let header: ResponseHeader
-    /// Without bodies.
+    /// The operations that make up the response, without their encoded bodies.
     let response: ResponseParts
     let position: ResponseParts.Position
-    /// Bytes of the part before, or of one that was too long for its window. The next may take as many.
+    /// The size in bytes of the previous part, or of a part that was dropped for exceeding the part size. The next part
+    /// may be as large.
     public let partBytes: Int
     /// Remaining bytes of a unary response that has begun; nil otherwise.
     public let left: Int?
-    /// Keeps the history that a unary response needs; nil for a streamed range.
+    /// The pin that keeps the history which a unary response needs, or nil for a streamed range.
     public let pin: RevisionPin?
 
-    /// Whether it stands before a unary response; see ``RangePlan/beginning``.
+    /// Whether the cursor is at the start of a unary response that has not been measured; see ``RangePlan/beginning``.
     public var isBeginning: Bool { left == nil && pin != nil }
-    /// Bytes that it keeps in memory for the order of sorted results.
+    /// The bytes that the cursor keeps in memory for the order of sorted results.
     public var orderBytes: Int { response.orderBytes }
 
     init(
@@ -40,7 +41,7 @@ public final class RangeCursor: Sendable {
         self.pin = pin
     }
 
-    /// Before the first result of a range.
+    /// Creates a cursor before the first result of a range.
     convenience init(
         _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, from walk: RangeWalk, pin: RevisionPin?
     ) {
@@ -49,7 +50,8 @@ public final class RangeCursor: Sendable {
         self.init(request, header, response, at: ResponseParts.Position(walk: walk), pin: pin)
     }
 
-    /// The range that it stands in, and the progress there; nil between two operations, and in other operations.
+    /// The range that the cursor is in, and the progress there. It is nil between two operations, and in an operation
+    /// that is not a range.
     var range: (command: RangeCommand, walk: RangeWalk)? {
         guard case .range(let command, _, _) = response.parts[position.part], let walk = position.walk else {
             return nil
@@ -57,20 +59,21 @@ public final class RangeCursor: Sendable {
         return (command, walk)
     }
 
-    /// The oldest main revision that it reads.
+    /// The oldest main revision that the response reads.
     var revision: Int64 { pin?.revision ?? position.walk?.revision.main ?? header.revision }
 
     func moved(to position: ResponseParts.Position, partBytes: Int, left: Int?) -> RangeCursor {
         RangeCursor(request, header, response, at: position, partBytes: partBytes, left: left, pin: pin)
     }
 
-    /// Appends the part that begins here: a piece of a unary response, or a `RangeStreamResponse`. Only a stream's
-    /// last message has header, `more` and `count`. It also has the last result: Kubernetes stops reading at the
-    /// message that fills its page, and takes the revision and the count from that.
+    /// Appends the part that begins here: a piece of a unary response, or a `RangeStreamResponse`. Only a stream's last
+    /// message has header, `more` and `count`. That message also has the last result: Kubernetes stops reading at the
+    /// message that fills its page, and takes the revision and the count from there.
     /// - Parameters:
-    ///   - header: for a stream's last message.
-    ///   - window: a part that overflows both this and ``partBytes`` is dropped; the next cursor has its size.
-    ///   - fields: advances the position, and appends what it finds.
+    ///   - header: the header for a stream's last message.
+    ///   - partSize: the intended size. A part that overflows both this and ``partBytes`` is dropped, and the returned
+    ///     cursor records its size for a retry.
+    ///   - fields: advances the position, and appends the fields that it passes.
     /// - Returns: the position of the next part; nil after the last one.
     func appendPart(
         header: ResponseHeader, partSize: Int, into out: inout [UInt8],
@@ -81,9 +84,10 @@ public final class RangeCursor: Sendable {
         header.revision = self.header.revision
         let start = out.count
         let isStream = pin == nil
-        // An array that grows by doubling copies each byte twice.
+        // Reserve the expected size, because an array that grows by doubling copies each byte twice.
         if start < partBytes / 2 { out.reserveCapacity(start + partBytes + partBytes / 8) }
-        // A guess of the length, so that the results seldom have to be moved for the real one.
+        // Write a guess of the message's length, so that the results seldom have to be moved when the real length
+        // replaces it.
         if isStream { Wire.appendBytesHeader(1, count: partBytes, to: &out) }
         let first: Int = out.count
         do throws(StoreError) {
@@ -97,8 +101,8 @@ public final class RangeCursor: Sendable {
             let before: Int = next.part == position.part ? position.walk?.admitted ?? 0 : 0
             if let admitted = next.walk?.admitted { next.walk?.rowBytes = bytes / max(1, admitted - before) }
             let rest: Int? = left.map { $0 - bytes }
-            // The client already knows the size. The store may have been replaced by another member's since, with other
-            // rows.
+            // The client has already been told the total size, so a different size must fail. The size can change if a
+            // snapshot with other rows has replaced the store since.
             if let rest, isLast ? rest != 0 : rest < 0 { throw .rejected(.compacted) }
             if isStream {
                 let size: Int = bytes + (isLast ? header.fieldSize : 0)
@@ -115,8 +119,8 @@ public final class RangeCursor: Sendable {
     }
 }
 
-/// Exists while a read at an old revision is in progress. The owner of the store keeps a weak reference and delays
-/// compactions.
+/// A token that exists while a read at an old revision is in progress. The owner of the store keeps a weak reference to
+/// the pin, and delays compactions while it is alive.
 public final class RevisionPin: Sendable {
     /// The main revision of the read.
     public let revision: Int64
@@ -127,8 +131,8 @@ public final class RevisionPin: Sendable {
     }
 }
 
-// `KV.RangeStream`: the results of a range in several messages. Each is read after the client has received the previous
-// one.
+// These methods serve `KV.RangeStream`, which returns the results of a range in several messages. Each message is read
+// after the client has received the previous one.
 extension KeyValueStore {
     /// Begins to stream a range as the store is now. O(1).
     /// - Parameter request: a `RangeRequest` for which ``RangeCommand/checkStream()`` holds.
@@ -145,11 +149,11 @@ extension KeyValueStore {
     }
 
     /// Appends the next message of a stream, or the next piece of a unary response that ``ReadRun/takeRest()`` has
-    /// returned, with as many results as the budget and its window allow.
+    /// returned, with as many results as the budget and its part size allow.
     /// - Parameters:
     ///   - isHeld: whether the required history was kept, regardless of later compactions.
-    ///   - out: nothing is appended on an error, when the budget was spent on keys that are no results, or when a row
-    ///     needs more room: see ``RangeCursor/partBytes``.
+    ///   - out: the buffer for the part. Nothing is appended on an error, when the budget was spent on keys that are
+    ///     not results, or when a row needs a larger part: see ``RangeCursor/partBytes``.
     /// - Returns: the position of the next part; nil after the last one.
     /// - Throws: `compacted` if the range's revision has been compacted and the history is not held.
     public func appendPart(

@@ -11,7 +11,8 @@ extension KeyValueStore {
         let scheduled = try compactionMark(MetaKey.scheduledCompactRevision)
         compactRevision = finished ?? -1
         var rows: RestoredRows = indexed ?? RestoredRows()
-        // A small bucket has no pages of its own, and a damaged row gets its error here.
+        // Read the rows now if the pass that opened the file delivered none. That pass misses a small bucket, which has
+        // no pages of its own, and gives up at a damaged row, whose error is thrown here.
         if rows.last == nil {
             try restoreRows(into: &rows)
             rows.finish()
@@ -72,12 +73,14 @@ extension KeyValueStore {
     }
 }
 
-/// The index and the leases' keys, built while the backend's file is opened.
+/// A reader that builds the key index and the leases' keys while the backend's file is opened. The caller then passes
+/// the result of `take()` to the store.
 package final class IndexedRows: RowReader {
-    /// Nil after a damaged row, and once a store has taken them.
+    /// The rows read so far. The value becomes nil at a damaged row, and once `take()` has been called.
     private var rows: RestoredRows? = RestoredRows()
 
-    /// - Parameter notesSizes: whether the store may need a ``SpaceLedger`` at once.
+    /// Creates a reader that has seen no rows.
+    /// - Parameter notesSizes: whether to record the rows' sizes, because the store may need a ``SpaceLedger`` at once.
     package init(notesSizes: Bool = false) { if notesSizes { rows?.sizes = RowSizes() } }
 
     package func read(_ row: RowKey?, _ value: Span<UInt8>) {
@@ -92,7 +95,7 @@ package final class IndexedRows: RowReader {
     }
 }
 
-/// What a store reads from the rows of its file.
+/// The state that a store rebuilds from the rows of its file at start-up: the index and the keys of the leases.
 package struct RestoredRows: Sendable {
     fileprivate var index: KeyIndex = KeyIndex()
     fileprivate var leases: LeaseTable = LeaseTable()
@@ -100,14 +103,15 @@ package struct RestoredRows: Sendable {
     package fileprivate(set) var sizes: RowSizes?
     private var hasLeases: Bool = false
 
-    /// Called once, behind the last row.
+    /// Completes the lease table. Call it once, after the last row.
     fileprivate mutating func finish() { if hasLeases { leases.finishRestoring(from: index) } }
 
     fileprivate mutating func add(_ row: RowKey, _ value: Span<UInt8>) throws(WireError) {
         let keyValue = try StoredKeyValue(decoding: value)
         let key = value.bytes.extracting(keyValue.key)
-        // A row without any bytes only raises the revision (`etcdutl snapshot restore --bump-revision`). It stays in
-        // the index, under the empty key, which no request can name, because hashes include it and compactions keep it.
+        // A row without any bytes only raises the revision (`etcdutl snapshot restore --bump-revision`). Such a row
+        // stays in the index because hashes include it and compactions keep it. It is indexed under the empty key,
+        // which no request can name.
         guard key.byteCount > 0 || (value.isEmpty && !row.isTombstone) else { throw .truncated(offset: 0) }
         guard (0..<RowKey.mainLimit).contains(keyValue.version) else { throw .outOfRange(field: 4) }
         guard keyValue.createRevision <= row.revision.main else { throw .outOfRange(field: 2) }

@@ -6,7 +6,8 @@ extension RangeCommand {
     /// The highest limit for which the index is searched in the order of creation.
     private static let highestSearchedLimit: Int = 16
 
-    /// Without an explicit order and without filters, only the first `limit + 1` keys in key order are sorted.
+    /// Whether only the first `limit + 1` keys in key order are sorted, as they are for a request with a limit but
+    /// without an explicit order or filters.
     fileprivate var cutsBeforeSorting: Bool {
         sortOrder == .none && !hasFilter && resultLimit < .max
     }
@@ -18,10 +19,11 @@ extension RangeCommand {
     }
 }
 
-// Results that are not in key order.
+// These methods serve ranges whose results are sorted in another order than that of ascending keys.
 extension KeyValueStore {
-    /// Collects, orders, then appends results: `limit` cuts after filtering and sorting.
-    /// - Returns: whether that was all.
+    /// Collects the results, sorts them and appends them, as far as the budget allows. The request's `limit` applies
+    /// after filtering and sorting.
+    /// - Returns: whether all results have been appended.
     func sortNext(
         _ walk: inout RangeWalk, _ sorter: inout ResultSorter, _ command: RangeCommand, in request: [UInt8],
         _ budget: inout ReadBudget, into out: inout [UInt8]
@@ -60,7 +62,7 @@ extension KeyValueStore {
         return true
     }
 
-    /// - Returns: whether all keys of the range have been seen.
+    /// Passes the next keys of the range to the sorter, and returns whether all keys have been seen.
     private func collectNext(
         _ walk: inout RangeWalk, _ sorter: inout ResultSorter, _ command: RangeCommand, in request: [UInt8],
         _ budget: inout ReadBudget
@@ -93,8 +95,8 @@ extension KeyValueStore {
         let admitted = KeyIndex.CreationBounds(
             oldest: command.minCreateRevision == 0 ? .min : command.minCreateRevision,
             newest: command.maxCreateRevision == 0 ? .max : command.maxCreateRevision)
-        // One match more than the limit sets `more`. The search has a budget of its own, because the rest of a busy
-        // slice would make it fail just when it is needed.
+        // The search wants one match more than the limit, to know whether to set `more`. It has a budget of its own,
+        // because with the remainder of a busy slice it would fail just when it is needed.
         var search = KeyIndex.CreationSearch(
             revision: walk.revision, admitted: admitted, isDescending: command.sortOrder == .descending,
             wanted: command.resultLimit + 1, budget: ReadBudget(units: Self.readSlice / 4))

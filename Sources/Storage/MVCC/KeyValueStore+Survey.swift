@@ -2,7 +2,8 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// The rows in the backend's file that the next slice of a survey reads.
+/// A prefetch of the rows that the next slice of the space ledger's scan reads from the backend's file. It can run on
+/// another thread, so that the scan does not wait for the disk.
 package struct SurveyFetch: Sendable {
     fileprivate static let replacedRows: Int = 64
 
@@ -11,7 +12,8 @@ package struct SurveyFetch: Sendable {
     fileprivate let limit: Int
     fileprivate let replaced: [Revision]
 
-    /// Brings them into memory, and blocks for that. The survey itself reports rows that cannot be read.
+    /// Reads the rows into memory, and blocks on the disk. Errors are ignored, because the scan itself reports rows
+    /// that cannot be read.
     package func perform() {
         for row in replaced { try? version.forEachRow(from: row) { _ in false } }
         guard let next else { return }
@@ -24,17 +26,17 @@ package struct SurveyFetch: Sendable {
     }
 }
 
-// The ``SpaceLedger`` reads the rows behind the changes, so that a change itself does nothing for it.
+// The ``SpaceLedger`` is filled by a scan that follows the writes, so that a write itself does no work for the ledger.
 extension KeyValueStore {
-    /// What a row takes in its page besides its contents: its revision and the page's entry for it.
+    /// The bytes that a row takes in its page besides its contents: its revision and the page's entry for it.
     static let rowOverhead: Int = 33
 
-    /// Whether there is a ledger, and it lacks rows.
+    /// Whether the store has a space ledger that has not counted all rows yet.
     package var hasRowsToSurvey: Bool {
         ledger.map { !$0.isComplete || $0.next.main <= currentRevision || !$0.unmeasured.isEmpty } ?? false
     }
 
-    /// What the next slice would wait for, if the disk had to bring it.
+    /// Returns a prefetch of the rows that the scan's next slice may need from the disk, or nil if it needs none.
     package func rowsToFetch(limit: Int) -> SurveyFetch? {
         guard hasRowsToSurvey, let ledger, isStored(ledger.next) || !ledger.unmeasured.isEmpty else { return nil }
         return SurveyFetch(
@@ -44,8 +46,9 @@ extension KeyValueStore {
 
     /// Adds the next rows to the ledger. It reads their keys, not their values.
     /// - Parameters:
-    ///   - limit: a row counts 1, and in the file 1 more for each KiB.
-    ///   - isFetched: whether ``rowsToFetch(limit:)`` are in memory. If not, it reads nothing that needs the disk.
+    ///   - limit: the size of the slice. A row counts 1, and a row in the file 1 more for each KiB.
+    ///   - isFetched: whether the rows of ``rowsToFetch(limit:)`` are in memory. If not, the call reads nothing that
+    ///     needs the disk.
     package func surveyRows(limit: Int, isFetched: Bool = true) throws(StoreError) {
         precondition(changes == 0, "a survey inside a transaction")
         guard var ledger = self.ledger.take() else { return }
@@ -67,9 +70,9 @@ extension KeyValueStore {
         }
     }
 
-    /// Adds all rows to a new ledger of a store that has just been opened, and reads none of them.
+    /// Fills the new ledger of a store that has just been opened from the recorded `sizes`, without reading any row.
     package func surveyRows(_ sizes: RowSizes) {
-        // Without sizes the store has read its rows itself.
+        // There are no sizes if the store read its rows itself instead of during the opening of the file.
         guard !sizes.rows.isEmpty, var ledger = self.ledger.take() else { return }
         precondition(ledger.start == nil && backend.firstBufferedRow == nil, "the sizes are those of other rows")
         ledger.start = currentRevision
@@ -106,7 +109,8 @@ extension KeyValueStore {
                 left -= isStored(row.revision) ? 1 + value.count >> 10 : 1
                 let (prefix, bytes): ([UInt8], Int) = try Self.charge(row, value)
                 let main: Int64 = row.revision.main
-                // A row whose predecessors are compacted has only taken their place: a key that is rewritten is old.
+                // A compacted row counts from the creation of its key: it only replaced earlier rows, so a rewritten
+                // key is not new growth.
                 ledger.add(bytes, to: prefix, since: main > compacted ? main : min(main, Self.creation(of: value)))
                 guard main >= compacted else { return true }
                 let former: RowKey? = main > compacted ? try index.newest(of: row, value, through: main - 1) : nil
@@ -121,7 +125,8 @@ extension KeyValueStore {
         if next == nil { ledger.complete() }
     }
 
-    /// A row's `create_revision`, which follows its key; 0 for a tombstone. The end of a long row may not be in memory.
+    /// Returns a row's `create_revision`, which follows its key, or 0 for a tombstone. It decodes no further, because
+    /// the end of a long row may not be in memory.
     private static func creation(of row: Span<UInt8>) -> Int64 {
         var cursor = WireCursor(0..<row.count)
         _ = try? cursor.next(in: row)
@@ -137,7 +142,7 @@ extension KeyValueStore {
         return try measure(record.modified) { row throws(WireError) in try StoredKeyValue(decoding: row).value.count }
     }
 
-    /// The account of a row, and what the row counts there.
+    /// Returns the key prefix whose account a row is charged to, and the bytes that are charged.
     static func charge(_ row: RowKey, _ value: Span<UInt8>) throws(BackendError) -> (prefix: [UInt8], bytes: Int) {
         do throws(WireError) {
             let key: Range<Int> = try StoredKeyValue.keyRange(in: value)
@@ -147,7 +152,7 @@ extension KeyValueStore {
         }
     }
 
-    /// A length in a row, without a copy; nil for a row that a compaction has removed.
+    /// Applies `length` to the row at `revision` without copying the row. Returns nil if a compaction has removed it.
     private func measure(_ revision: Revision, _ length: (Span<UInt8>) throws(WireError) -> Int) throws(StoreError)
         -> Int?
     {

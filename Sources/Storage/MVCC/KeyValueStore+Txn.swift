@@ -18,7 +18,8 @@ extension KeyValueStore {
 
     /// Executes the changes of a transaction like `txn`, but only as many of its reads as the budget allows.
     /// - Parameters:
-    ///   - evaluation: of the compares, finished, if there was one. No entry may have been applied since it began.
+    ///   - evaluation: the finished evaluation of the compares, if there was one. No entry may have been applied since
+    ///     it began.
     ///   - isAwaited: whether a client waits for the response. If not, reads that only serve the response are skipped;
     ///     their revisions are still checked.
     /// - Returns: a run that performs the rest of the reads, in which case nothing is appended; nil if the response is
@@ -39,8 +40,8 @@ extension KeyValueStore {
         return try execute(consume execution, &budget, into: &out)
     }
 
-    /// The walk for those compares of a transaction that cover key ranges, at the current revision; nil if there are
-    /// none.
+    /// Begins to evaluate a transaction's compares of key ranges at the current revision. Returns nil if it has no such
+    /// compare.
     public func beginCompares(_ command: TxnCommand, in bytes: [UInt8]) -> CompareEvaluation? {
         CompareEvaluation(command, in: bytes, at: .end(of: currentRevision))
     }
@@ -54,7 +55,8 @@ extension KeyValueStore {
         return try beginReadOnlyTxn(command, in: request, header: header, &budget, into: &out)
     }
 
-    /// The same for a request that has been decoded.
+    /// Executes a read-only transaction that is already decoded, as far as the budget allows.
+    /// - Returns: a run that performs the rest, in which case nothing is appended; nil if the response is complete.
     public func beginReadOnlyTxn(
         _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -64,8 +66,8 @@ extension KeyValueStore {
         return try finish(ReadRun(request, header, command, at: currentRevision, in: self), &budget, into: &out)
     }
 
-    /// The response of a transaction without changes, as a list of reads.
-    /// - Parameter evaluation: finished, if there is one.
+    /// Chooses the branch of a read-only transaction, and returns its response as a list of reads to perform.
+    /// - Parameter evaluation: the finished evaluation of the compares of key ranges, if there are any.
     func readOnlyResponse(
         _ command: TxnCommand, in bytes: [UInt8], at revision: Int64, _ evaluation: CompareEvaluation?
     ) throws(StoreError) -> ResponseParts {
@@ -85,21 +87,21 @@ extension KeyValueStore {
 
     // MARK: Before execution
 
-    /// Reads all that decides the outcome of a `TxnRequest`, and changes nothing.
+    /// Performs the reads that decide the outcome of a `TxnRequest` as a dry run, which changes nothing.
     package func rehearseTxn(_ request: [UInt8]) throws(StoreError) {
         guard !isWriting else { return }
         let command = try decoding { () throws(WireError) in try TxnCommand(request) }
         _ = try checkedPath(of: command, in: request, after: nil)
     }
 
-    /// The same for a `PutRequest`.
+    /// Performs the reads that decide the outcome of a `PutRequest` as a dry run, which changes nothing.
     package func rehearsePut(_ request: [UInt8]) throws(StoreError) {
         guard !isWriting else { return }
         try check(try decoding { () throws(WireError) in try PutCommand(request) }, in: request)
     }
 
-    /// The branches that a transaction takes, if their puts can be executed.
-    /// - Parameter evaluation: finished, if there is one.
+    /// Returns the branches that a transaction takes, and throws if one of their puts cannot be executed.
+    /// - Parameter evaluation: the finished evaluation of the compares of key ranges, or nil to evaluate them here.
     private func checkedPath(
         of command: TxnCommand, in bytes: [UInt8], after evaluation: CompareEvaluation?
     ) throws(StoreError) -> TxnPath {
@@ -152,7 +154,7 @@ extension KeyValueStore {
             guard let record = index.record(of: bytes.span.bytes.extracting(put.key)), !record.isTombstone else {
                 throw .rejected(.keyNotFound)
             }
-            // A damaged row must fail the transaction before its first change.
+            // Look up the row now, so that a damaged row fails the transaction before its first change.
             _ = try size(ofRow: record.modified)
         }
         if put.lease != 0, leases[LeaseID(put.lease)] == nil { throw .rejected(.leaseNotFound) }
@@ -228,9 +230,10 @@ struct TxnExecution {
     let bytes: [UInt8]
     let header: ResponseHeader
     var walk: TxnWalk
-    /// Nil if no client waits for it.
+    /// The response that is being collected, or nil if no client waits for it.
     var response: ResponseParts?
-    /// The response parts of the open nested transactions; each gets its end when that is known.
+    /// The positions in `response` of the nested transactions that have begun but not ended. Each of those parts gets
+    /// its `end` when its transaction ends.
     var open: [Int] = []
     var deletion: RangeDeletion?
 }
@@ -251,7 +254,7 @@ extension KeyValueStore {
         case .createRevision where visible.isNewest: return compare.result.holds(visible.created, compare.givenNumber)
         case .modRevision: return compare.result.holds(visible.modified.main, compare.givenNumber)
         case .lease where visible.isNewest && !record.hasLease: return compare.result.holds(0, compare.givenNumber)
-        // Equal to any operand, as in etcd.
+        // As in etcd, an unknown target compares as equal to any operand.
         case .unknown: return compare.result.holds(0)
         case .version, .createRevision, .lease, .value: break
         }
@@ -273,7 +276,8 @@ extension KeyValueStore {
 
 /// Which branch each transaction takes.
 struct TxnPath {
-    /// By transaction; undefined for those that are not reached.
+    /// Whether the compares of each transaction held, by its index in the command. The value is meaningless for a
+    /// transaction that is not reached.
     var succeeded: [Bool]
 
     func branch(of txn: Int, in command: TxnCommand) -> Range<Int> {

@@ -2,10 +2,10 @@ public import Base
 internal import MartletBackend
 public import MartletEtcdProto
 
-// Changes. Each public function is one transaction; the `execute…` functions are the operations inside one.
+// Each public function here is one write transaction. The `execute…` functions are the operations inside one.
 extension KeyValueStore {
-    /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed, unless it
-    /// is the previous value that cannot be read.
+    /// Puts a key and appends an encoded `PutResponse`. On an error neither the store nor `out` is changed, except that
+    /// the put stays applied if only the previous value cannot be read.
     public func put(
         _ command: PutCommand, in bytes: [UInt8], header: ResponseHeader, into out: inout [UInt8]
     ) throws(StoreError) {
@@ -50,7 +50,8 @@ extension KeyValueStore {
         return !record.isTombstone
     }
 
-    /// - Returns: the revision that the key had before; nil if it did not exist.
+    /// Executes a put inside the open transaction.
+    /// - Returns: the key's previous revision if the command needs it; nil otherwise, or if the key did not exist.
     func executePut(_ command: PutCommand, in bytes: [UInt8]) throws(StoreError) -> Revision? {
         let revision = nextRevision
         let key = bytes[command.key]
@@ -64,7 +65,7 @@ extension KeyValueStore {
             put(key, command.value, of: bytes, lease: command.lease, at: revision)
             return previous
         }
-        // Absent only if the same transaction has deleted the key; value and lease are then empty.
+        // The key is absent only if the same transaction has deleted it. Its value and lease then count as empty.
         let stored = try previous.map { (previous) throws(StoreError) in try readRow(previous) }
         let lease = command.ignoresLease ? stored?.lease ?? 0 : command.lease
         if command.ignoresValue {
@@ -88,7 +89,8 @@ extension KeyValueStore {
         assert(new.created <= revision.main, "\(revision) is in a generation that begins at \(new.created)")
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
-        // A shared value keeps its whole entry in memory, of which the backend's limits count only the value.
+        // A shared value keeps its whole log entry in memory, but the backend's limits count only the value. So a value
+        // is shared only if it is at least half of the entry.
         let isShared: Bool = value.count >= GatheredBytes.shortestShared && value.count >= bytes.count / 2
         backend.putRow(revision, row, key: key, value: bytes[value], sharesValue: isShared)
         assert(backend.lastPendingRow == revision, "row \(revision) is not the last one")
@@ -136,7 +138,7 @@ extension KeyValueStore {
     /// The keys attached to a lease, ascending.
     public func keys(ofLease id: LeaseID) -> [[UInt8]] { Array(leases.attached.keys(of: id)) }
 
-    /// The same keys, to be read in steps while the store changes.
+    /// Returns a snapshot of the keys attached to a lease, which can be read in steps while the store changes.
     package func attachedKeys(ofLease id: LeaseID) -> AttachedKeys.Keys { leases.attached.keys(of: id) }
 
     /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(log n) for each range
@@ -145,6 +147,6 @@ extension KeyValueStore {
         leases.areKeys(of: id, within: ranges)
     }
 
-    /// The keys that all calls of ``areKeys(ofLease:within:)`` have looked at.
+    /// The total number of keys that calls of ``areKeys(ofLease:within:)`` have looked at.
     package var checkedLeaseKeys: Int { leases.visitedKeys }
 }

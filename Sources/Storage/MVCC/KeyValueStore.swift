@@ -22,32 +22,34 @@ public final class KeyValueStore {
     var leases = LeaseTable()
     /// The main revision of the last transaction with changes; 1 in an empty store.
     public internal(set) var currentRevision: Int64 = 1
-    /// Reads below it fail. −1 before the first compaction.
+    /// The revision of the last compaction, or −1 before the first. Reads below this revision fail.
     public internal(set) var compactRevision: Int64 = -1
-    /// Changes in the open transaction; the next one gets this as its sub revision.
+    /// The number of changes in the open transaction, which is also the sub revision of the next change.
     var changes: Int64 = 0
-    /// A write that goes on in the next call, and its `changes`.
+    /// A paused write that the next call continues, with the number of changes that it has made.
     var unfinished: (write: UnfinishedWrite, changes: Int64)?
-    /// ``liveKeyCount`` at `currentRevision`.
+    /// The value of ``liveKeyCount`` at `currentRevision`, before any unfinished write.
     var keysBeforeWrite: Int = 0
     var compaction = CompactionState()
     var droppedRows: DroppedRows = DroppedRows()
     /// How many further compactions record a hash for a corruption check, although the store is large.
     package var hashedCompactions: Int = 0
-    /// Nil unless the owner wants to know who holds the space. See ``surveyRows(limit:isFetched:)``.
+    /// The record of which prefixes use the store's space, or nil if the store's owner does not need one. See
+    /// ``surveyRows(limit:isFetched:)``.
     package var ledger: SpaceLedger?
     public internal(set) var counters = StoreCounters()
     /// Reusable memory for rows that are decoded.
     var scratch: [UInt8] = []
     /// Reusable memory for the responses of transactions.
     private var spareResponse = ResponseParts()
-    /// Maximum capacity, in bytes, that each part of it keeps.
+    /// The maximum capacity, in bytes, that each array of `spareResponse` keeps.
     private static let spareBytes = 64 << 10
 
     /// Restores the store from `backend`. O(rows).
     public convenience init(_ backend: BufferedBackend) throws(StoreError) { try self.init(backend, rows: nil) }
 
-    /// - Parameter rows: those of the backend's file, which must not have changed since.
+    /// Restores the store from `backend`, without reading its rows again if `rows` is given.
+    /// - Parameter rows: the rows read while the backend's file was opened. The file must not have changed since.
     package init(_ backend: BufferedBackend, rows: consuming RestoredRows?) throws(StoreError) {
         self.backend = backend
         try restore(rows)
@@ -57,13 +59,14 @@ public final class KeyValueStore {
     /// Number of existing keys.
     public var liveKeyCount: Int { index.liveCount }
 
-    /// The keys that readers see: an unfinished write does not count yet.
+    /// The number of keys that readers see, which does not reflect an unfinished write.
     package var publishedKeyCount: Int { isWriting ? keysBeforeWrite : liveKeyCount }
 
     /// Keys in the index, including deleted ones that are not compacted yet.
     public var keyCount: Int { index.count }
 
-    /// How long a read of all rows may take on a slow disk, behind other such reads. Zero for a small store.
+    /// An estimate of how long reading all rows may take on a slow disk, queued after other such reads. It is zero for
+    /// a small store.
     package var longestReading: Duration { .seconds(backend.sizeInUse / (16 << 20) + keyCount / 50_000) }
 
     // MARK: Transactions
@@ -111,13 +114,13 @@ public struct StoreCounters: Sendable, Equatable {
     public var ranges = 0
     public var puts = 0
     public var deletes = 0
-    /// Keys that have been deleted.
+    /// The number of keys that have been deleted.
     package var tombstones: Int = 0
-    /// Transactions of more than one operation.
+    /// The number of transactions with more than one operation.
     public var txns = 0
     /// Bytes of keys and values put.
     public var putBytes = 0
-    /// Rows that compactions have removed.
+    /// The number of rows that compactions have removed.
     public var compactedRows = 0
     public var compactions = 0
 }

@@ -4,9 +4,9 @@ package import MartletEtcdProto
 /// A lease as stored in bucket `lease`.
 public struct LeaseRecord: Sendable, Equatable {
     public var id: LeaseID
-    /// Seconds granted.
+    /// The lease's time to live in seconds, as granted.
     public var timeToLive: Int64
-    /// Remaining seconds at the last checkpoint; 0 if there was none.
+    /// The seconds that remained at the last lease checkpoint, or 0 if there was none.
     public var remaining: Int64
 
     public init(id: LeaseID, timeToLive: Int64, remaining: Int64 = 0) {
@@ -30,7 +30,7 @@ public struct LeaseRecord: Sendable, Equatable {
         return out
     }
 
-    /// Its key in bucket `lease`.
+    /// Returns the key of a lease's record in bucket `lease`.
     static func key(of id: LeaseID) -> [UInt8] {
         var key: [UInt8] = []
         key.append(bigEndian: UInt64(bitPattern: id.rawValue))
@@ -42,7 +42,8 @@ public struct LeaseRecord: Sendable, Equatable {
 ///
 /// Invariants: a key is attached to at most one lease, and `leaseOfKey` maps k to l exactly when `attached` has k of l.
 struct LeaseTable: Sendable {
-    /// A dictionary grows by rehashing all of its keys, which for millions would stop raft for a second.
+    /// The number of dictionaries that `leaseOfKey` is split into. A dictionary grows by rehashing all of its keys,
+    /// which for millions would stop raft for a second.
     private static let shards: Int = 256
     private static let manyVisits: Int = 64
     private static let coversOfLease: Int = 8
@@ -50,9 +51,10 @@ struct LeaseTable: Sendable {
     private(set) var records: [LeaseID: LeaseRecord] = [:]
     private(set) var attached: AttachedKeys = AttachedKeys()
     private var leaseOfKey: [[[UInt8]: LeaseID]] = Array(repeating: [:], count: shards)
-    /// For leases with keys in many ranges: lists of ranges, such as users' permissions, that hold them all.
+    /// A cache for `areKeys`: for each lease with keys in many ranges, the lists of ranges (such as users' permissions)
+    /// that are known to contain all of its keys.
     private var covers: [LeaseID: [[KeyRange]]] = [:]
-    /// The keys that `areKeys` has looked at so far.
+    /// The number of keys that `areKeys` has looked at so far.
     private(set) var visitedKeys: Int = 0
 
     subscript(id: LeaseID) -> LeaseRecord? {
@@ -64,7 +66,7 @@ struct LeaseTable: Sendable {
         }
     }
 
-    /// Visits one key of each range at most.
+    /// Whether every key of a lease lies in one of `ranges`. It visits at most one key in each range.
     mutating func areKeys(of id: LeaseID, within ranges: [KeyRange]) -> Bool {
         if covers[id]?.contains(ranges) == true { return true }
         var start: [UInt8]? = []
@@ -85,7 +87,7 @@ struct LeaseTable: Sendable {
         return begun > 0 && ranges[begun - 1].contains(key[...]) ? ranges[begun - 1] : nil
     }
 
-    /// Ascending by ID. O(n log n).
+    /// All lease records, ascending by ID. O(n log n).
     var sorted: [LeaseRecord] { records.values.sorted { $0.id < $1.id } }
 
     mutating func attach(_ key: [UInt8], to id: LeaseID) {
@@ -95,7 +97,7 @@ struct LeaseTable: Sendable {
             leaseOfKey[shard][key] = id
             return attached.insert(key, of: id)
         }
-        // Both tables share the bytes of the key.
+        // Reuse the stored key, so that `leaseOfKey` and `attached` share its bytes.
         let (kept, former): ([UInt8], LeaseID) = leaseOfKey[shard][place]
         if former == id { return }
         leaseOfKey[shard].values[place] = id
@@ -113,7 +115,8 @@ struct LeaseTable: Sendable {
         leaseOfKey[Self.shard(of: key)][key] = id == .none ? nil : id
     }
 
-    /// Orders the restored keys. They come in the order of the index, since that of the rows would miss the cache.
+    /// Builds `attached` from the restored keys. They are inserted in the order of the index, because the order of the
+    /// rows would cause cache misses.
     mutating func finishRestoring(from index: KeyIndex) {
         let first: [UInt8] = []
         let last: [UInt8] = [0]

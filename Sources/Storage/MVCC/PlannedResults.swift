@@ -2,19 +2,19 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// Results of a range in key order, as the index had them. The index copies a leaf before it changes one that is
-/// shared, so this takes a few references for each leaf, and any thread can read it.
+/// A snapshot of the index entries for a range's results in key order, from which any thread can build the response. It
+/// costs only a few references for each leaf, because the index copies a shared leaf before changing it.
 struct PlannedResults: Sendable {
     fileprivate enum Source {
         /// The run's records are the newest revisions, or tombstones. Their rows are in the file, or not needed.
         case records
-        /// One result, whose row is in the file.
+        /// The run is one result, whose row is in the file at this revision.
         case file(Revision)
-        /// One result, whose row is these of `pieces`.
+        /// The run is one result, whose uncommitted row consists of these elements of `pieces`.
         case buffered(Range<Int>)
-        /// One result that is in `prepared`.
+        /// The run is one result, which is already encoded at these offsets of `prepared`.
         case prepared(Range<Int>)
-        /// One result of so many bytes, which comes too late for the first part.
+        /// The run is one result of this many bytes. Only its size is known, because it does not fit in the first part.
         case measured(Int)
     }
 
@@ -24,20 +24,21 @@ struct PlannedResults: Sendable {
         let source: Source
     }
 
-    /// Rows that are searched at a time.
+    /// The number of rows that are looked up in the file in one batch.
     private static let batch: Int = 256
-    /// Keys without values that are as much work as a row.
+    /// The number of keys-only results that cost as much work as one row.
     private static let namesPerRow: Int = 16
 
     fileprivate var leaves: [(keys: KeyBlock, records: [KeyRecord])] = []
     fileprivate var runs: [Run] = []
-    /// Results that only the member can read, encoded.
+    /// The encoded results that another thread could not read, and that were therefore copied during planning.
     fileprivate var prepared: [UInt8] = []
-    /// Of the rows that wait for a checkpoint.
+    /// The shared slices of those rows that are still in the write buffer, waiting for a checkpoint.
     fileprivate var pieces: [ArraySlice<UInt8>] = []
-    /// The bytes of the results in those two.
+    /// The encoded size of the results in `prepared` and `pieces`.
     fileprivate(set) var heldBytes: Int = 0
-    /// What follows the results: `more` and `count`, or all of a range that needs no plan.
+    /// The encoded fields that follow the results: `more` and `count`. For a range that needs no plan, the tail also
+    /// holds the results.
     fileprivate(set) var tail: [UInt8] = []
     fileprivate let keysOnly: Bool
     fileprivate var plainCount: Int = 0
@@ -51,12 +52,11 @@ struct PlannedResults: Sendable {
         end = walk
     }
 
-    /// The work that is left to the reader, in rows.
+    /// The work that is left for the thread that completes the plan, measured in rows.
     var work: Int { keysOnly ? (plainCount + Self.namesPerRow - 1) / Self.namesPerRow : plainCount }
 
-    /// Finds the rows in the file. May block.
-    /// - Parameter room: the bytes of rows that stay in `rows`; it is reduced by them.
-    /// - Returns: the bytes of the results and the tail.
+    /// Looks up the results' rows in the file, and returns the encoded size of the results and the tail. May block.
+    /// - Parameter capacity: how many more bytes of rows `rows` may keep. It is reduced by the rows that are kept.
     func measure(_ rows: inout StoredRows, capacity: inout Int) throws(BackendError) -> Int {
         var bytes = tail.count
         var batch: [Revision] = []
@@ -88,8 +88,8 @@ struct PlannedResults: Sendable {
         return bytes
     }
 
-    /// Appends the results as far as `out` stays within `limit`, and the tail if that are all.
-    /// - Parameter row: the place in `rows` of the first row; it is advanced.
+    /// Appends results as long as `out` stays within `limit`, followed by the tail if all of them fit.
+    /// - Parameter row: the position in `rows` of the first row; it is advanced.
     /// - Returns: the walk before the first result that is left out; nil if none is.
     func append(_ rows: StoredRows, from row: inout Int, limit: Int, to out: inout [UInt8]) -> RangeWalk? {
         var sent: Int = 0
@@ -129,7 +129,8 @@ struct PlannedResults: Sendable {
 
     private func size(of row: Range<Int>) -> Int { row.reduce(0) { $0 + pieces[$1].count } }
 
-    /// - Returns: the first slot that is left out.
+    /// Appends the keys-only results of a run as long as `out` stays within `limit`.
+    /// - Returns: the first slot that is left out, or nil if all fit.
     private func appendNames(_ run: Run, limit: Int, _ sent: inout Int, to out: inout [UInt8]) -> Int? {
         let (keys, records) = leaves[run.leaf]
         let bytes: [UInt8] = keys.bytes
@@ -155,7 +156,8 @@ struct PlannedResults: Sendable {
     }
 }
 
-/// Up to five fields of protobuf that are appended together: each append checks an array's ownership and capacity.
+/// A small buffer that collects up to five protobuf varint fields and appends them together, because each append to an
+/// array checks its ownership and capacity.
 private struct NumberFields {
     private var bytes: InlineArray<56, UInt8> = InlineArray(repeating: 0)
     private var count: Int = 0
@@ -179,7 +181,7 @@ private struct NumberFields {
 }
 
 extension KeyRecord {
-    /// The bytes of its `KeyValue` without value and lease.
+    /// Returns the encoded size of the record's `KeyValue` without value and lease.
     @inline(__always) fileprivate func nameSize(keyCount: Int) -> Int {
         let numbers: Int = Wire.varintSize(UInt64(modifiedMain)) + Wire.varintSize(UInt64(version)) + 2
         let creation: Int = created == 0 ? 0 : 1 + Wire.varintSize(UInt64(bitPattern: created))
@@ -190,8 +192,8 @@ extension KeyRecord {
 extension KeyValueStore {
     /// Plans the next results of a range that is neither sorted nor filtered, as far as the budget allows.
     /// - Parameters:
-    ///   - most: the most results.
-    ///   - room: the bytes of rows that are not in the file, beyond which they are only measured.
+    ///   - most: the maximum number of results.
+    ///   - capacity: the bytes of uncommitted rows that the plan may hold. Further such rows are only measured.
     func planResults(
         _ command: RangeCommand, in request: [UInt8], from walk: RangeWalk, most: Int = .max, capacity: Int,
         _ budget: inout ReadBudget
@@ -224,7 +226,8 @@ extension KeyValueStore {
         return plan
     }
 
-    /// Adds keys of a leaf until `left` results are found. The last run ends behind the last key that was visited.
+    /// Adds keys of a leaf to the plan until `left` results are found. The last run ends after the last key that was
+    /// visited.
     private func add(
         _ leaf: Int, _ slots: Range<Int>, to plan: inout PlannedResults, _ command: RangeCommand, _ left: inout Int,
         capacity: Int, _ budget: inout ReadBudget
@@ -287,7 +290,8 @@ extension KeyValueStore {
             budget.copy(0)
             return .measured(Wire.bytesFieldSize(2, try size(ofRow: row)))
         } else if let size = backend.shareRow(row, to: &plan.pieces) {
-            // A brief plan is copied on an event loop.
+            // Charge the budget for a copy although the row is shared, because a brief plan is completed on an event
+            // loop.
             budget.copy(size)
             plan.heldBytes += Wire.bytesFieldSize(2, size)
             return .buffered(firstPiece..<plan.pieces.count)

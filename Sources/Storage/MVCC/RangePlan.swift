@@ -2,17 +2,18 @@ internal import Base
 internal import MartletBackend
 public import MartletEtcdProto
 
-/// The response to a range or to a transaction of ranges, or a part of a stream or of a long response, without the rows
-/// that are in the backend's file. Any thread can complete it from the version of the file that it holds, so that page
-/// faults, copies and encoding delay nothing else.
+/// A prepared read that lacks only the rows in the backend's file. It stands for the response to a range or to a
+/// transaction of ranges, or for a part of a stream or of a long response. Any thread can complete it with
+/// ``read(limit:)`` from the version of the file that the plan holds, so that page faults, copies and encoding delay
+/// nothing else.
 public final class RangePlan: Sendable {
     private let version: StoredVersion
     private let header: ResponseHeader
-    /// One for each range.
+    /// The planned results of each range in the response.
     private let sections: [PlannedResults]
-    /// Where the store reads the same itself, if ``read(limit:)`` gives nothing.
+    /// The position from which the store reads the same results itself, if ``read(limit:)`` returns nil.
     public let beginning: RangeCursor
-    /// Lets the member count its plans. The pin that keeps a response's history is that of ``beginning``.
+    /// A token by which the member counts its live plans. The response's history is kept by the pin of ``beginning``.
     public let pin: RevisionPin
 
     fileprivate init(
@@ -25,15 +26,15 @@ public final class RangePlan: Sendable {
         pin = RevisionPin(cursor.revision)
     }
 
-    /// Whether it is a transaction with no more rows than the member would read in a slice. Waking a thread for it
-    /// costs more than reading them.
+    /// Whether the plan is a transaction with no more rows than the member would read in a slice. Waking a thread for
+    /// such a plan costs more than reading the rows.
     public var isBrief: Bool {
         beginning.range == nil && sections.reduce(0) { $0 + $1.work } <= KeyValueStore.readSlice / 2
     }
 
-    /// The encoded response or part, and what follows it. May block.
-    /// - Parameter limit: the most bytes of results that it returns. What is left continues in parts.
-    /// - Returns: nil if a part's first row has more bytes, or if a row cannot be read. The store reads such a part
+    /// Reads the rows, and returns the encoded response or part with the cursor for what follows. May block.
+    /// - Parameter limit: the most bytes of results to return. The remaining results continue in parts.
+    /// - Returns: nil if a part's first row exceeds `limit`, or if a row cannot be read. The store reads such a part
     ///   itself, and reports damage.
     public func read(limit: Int) -> (bytes: [UInt8], next: RangeCursor?)? {
         var rows = StoredRows(in: version)
@@ -66,7 +67,8 @@ public final class RangePlan: Sendable {
         }
     }
 
-    /// The whole response if it fits. Otherwise its first results.
+    /// Appends the whole response if it fits in `limit`. Otherwise appends its first results, and returns the cursor
+    /// for the rest.
     private func appendBeginning(_ rows: StoredRows, _ sizes: [Int], limit: Int, to out: inout [UInt8]) throws
         -> RangeCursor?
     {
@@ -97,7 +99,8 @@ public final class RangePlan: Sendable {
 }
 
 extension RangeCommand {
-    /// Keys without values have their leases if the target is the value, and the index lacks those.
+    /// Whether the results are unfiltered and in key order, so that they can be planned. The sort target `value` is
+    /// excluded, because its keys-only results include leases, which the index lacks.
     fileprivate var isInKeyOrder: Bool { !hasFilter && !needsSort && sortTarget != .value }
 
     fileprivate func mayReturn(_ rows: Int) -> Bool { !rangeEnd.isEmpty && !countOnly && resultLimit >= rows }
@@ -106,8 +109,8 @@ extension RangeCommand {
 extension KeyValueStore {
     /// Plans the whole response to a range.
     /// - Parameter rows: the fewest rows in the file that are worth a plan.
-    /// - Returns: nil if there are fewer, if the budget does not suffice, if the range is sorted or filtered, or if it
-    ///   is to be refused.
+    /// - Returns: nil if the range has fewer rows, the budget does not suffice, the range is sorted or filtered, or the
+    ///   request must be refused.
     public func planRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
     ) -> RangePlan? {
@@ -123,7 +126,8 @@ extension KeyValueStore {
         return plan
     }
 
-    /// The same for a transaction without changes. Nil also if it compares a range of keys.
+    /// Plans the whole response to a read-only transaction of ranges. Returns nil in the same cases as `planRange`, and
+    /// also if the transaction compares a range of keys.
     public func planTxn(
         _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
     ) -> RangePlan? {
@@ -155,13 +159,14 @@ extension KeyValueStore {
             let walk: RangeWalk = RangeWalk(command, at: sees)
             guard
                 let section = try? planResults(command, in: beginning.request, from: walk, capacity: capacity, &budget),
-                // A tail is not divided into parts.
+                // A single key's result is in the tail, which cannot be split into parts and so must fit.
                 section.isLast, section.tail.count <= max(capacity, 0) || !command.rangeEnd.isEmpty
             else { return nil }
             capacity -= section.heldBytes + section.tail.count
             sections.append(section)
         }
-        // A brief transaction wakes no thread, and its plan saves the copy that nests the results.
+        // For a transaction all results count, because even a brief plan pays off: it wakes no thread, and saves the
+        // copy that nests the results.
         let isTxn: Bool = beginning.range == nil
         guard !sections.isEmpty, sections.reduce(0, { $0 + (isTxn ? $1.end.admitted : $1.work) }) >= rows else {
             return nil
@@ -169,9 +174,9 @@ extension KeyValueStore {
         return RangePlan(sections, from: beginning, beginning.header, backend.committedVersion)
     }
 
-    /// Plans what ``appendPart(from:isHeld:header:_:into:)`` reads.
-    /// - Returns: nil for a first part, whose rows may have any size, for sorted or filtered results, or if it is to be
-    ///   refused.
+    /// Plans the part that ``appendPart(from:isHeld:header:_:into:)`` would read.
+    /// - Returns: nil for a first part, whose rows may have any size, for sorted or filtered results, or if the request
+    ///   must be refused.
     public func planPart(
         from cursor: RangeCursor, isHeld: Bool, header: ResponseHeader, _ budget: inout ReadBudget
     ) -> RangePlan? {
@@ -186,7 +191,7 @@ extension KeyValueStore {
         return RangePlan([section], from: beginning, header, backend.committedVersion)
     }
 
-    /// Begins the read of a plan anew, in slices.
+    /// Restarts a planned read from its beginning as a run that the store performs in slices.
     /// - Parameter isHeld: whether the required history was kept, regardless of later compactions.
     public func beginRange(at cursor: RangeCursor, isHeld: Bool) throws(StoreError) -> ReadRun {
         precondition(cursor.isBeginning, "a part of the response has been sent")

@@ -1,18 +1,24 @@
-/// The remaining work of a slice of reading.
+/// The work that one slice of reading may still do. A read deducts each key and row that it handles, and pauses when
+/// ``isSpent`` is true, so that a large read does not stall the member.
 public struct ReadBudget: Sendable {
-    /// Visited keys that cost one unit.
+    /// The number of visited keys that cost one unit.
     private static let keysPerUnit = 32
 
-    /// The bytes of one response that are read at a time. The row that crosses them is completed.
+    /// The number of bytes of one response that are read at a time. The row that crosses this size is still read in
+    /// full.
     let partSize: Int
     private let total: Int
     private var left: Int
-    /// Bytes that the present response may still get.
+    /// The bytes that may still be added to the current response.
     var responseCapacity: Int = .max
     /// Whether a large deletion stops when the budget is spent; see ``KeyValueStore/isWriting``.
     package var dividesWrites: Bool = false
 
-    /// - Parameter units: a unit is a result of up to 1 KiB or work of the same duration, less than a microsecond.
+    /// Creates the budget for one slice.
+    /// - Parameters:
+    ///   - units: the work allowed. A unit is a result of up to 1 KiB or work of the same duration, less than a
+    ///     microsecond.
+    ///   - window: the part size: the number of bytes of one response that are read at a time.
     public init(units: Int, window: Int = .max) {
         precondition(units >= 0 && window >= 0, "a budget of \(units) units and \(window) bytes")
         let (keys, overflow) = units.multipliedReportingOverflow(by: ReadBudget.keysPerUnit)
@@ -23,13 +29,15 @@ public struct ReadBudget: Sendable {
 
     public var isSpent: Bool { left <= 0 || responseCapacity < 0 }
 
-    /// Whether so many bytes are too long for a window, even with the row that has crossed it.
+    /// Whether `bytes` is too long for one part. A part may reach twice `partSize`, to allow for the row that crosses
+    /// that size.
     static func overflows(_ bytes: Int, partSize: Int) -> Bool { bytes / 2 > partSize }
 
-    /// The bytes of results that a part gets: the window, or as much as a slice would read.
+    /// The bytes of results to plan for one part: the part size, or what the remaining budget could read if that is
+    /// less.
     var partBytes: Int { min(partSize, min(max(left, 0) / ReadBudget.keysPerUnit, 1 << 20) << 10) }
 
-    /// Deducts a leaf of the index that a plan shares, and of whose keys it has checked `keys`.
+    /// Deducts the cost of sharing a leaf of the index with a plan, and of checking `keys` of the leaf's keys.
     mutating func share(keys: Int) { left &-= 4 &+ keys / 8 }
 
     /// Deducts what was used of another budget.

@@ -1,27 +1,28 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// The reads of a request, in slices between which the store may change. All of them see the state at the time the
-/// request was executed. Compactions beyond `revision` must wait until it ends.
+/// The reads of one request, performed in slices between which the store may change. The caller repeats `step` until it
+/// returns true, and then calls `takeResponse` and `takeRest`. All reads see the state at the time the request was
+/// executed, so compactions beyond `revision` must wait until the run ends.
 ///
-/// A class, because it has 400 bytes: an optional struct would be copied with each response, and few responses have
-/// one.
+/// This is a class because it has 400 bytes: an optional struct would be copied with each response, and few responses
+/// have a run.
 public final class ReadRun {
-    /// The largest response, in bytes: etcd's.
+    /// The maximum size of a response in bytes, which is the same as etcd's.
     public static let responseLimit = Int(Int32.max)
 
     /// The bytes that the commands' offsets refer to.
     private let request: [UInt8]
-    /// Of the whole response.
+    /// The header of the whole response.
     private let header: ResponseHeader
-    /// The oldest main revision that it reads.
+    /// The oldest main revision that the run reads.
     public private(set) var revision: Int64
-    /// A transaction without changes whose branch is not known yet.
+    /// The read-only transaction whose compares are still being evaluated, if there is one.
     private var undecided: Undecided?
     private var response: ResponseParts
     /// The progress of the current part.
     private var walk: RangeWalk?
-    /// Of a long response: what is only measured.
+    /// The end of a long response, which this run only measures and does not keep.
     private var rest: Rest?
     private var message: [UInt8] = []
 
@@ -36,7 +37,7 @@ public final class ReadRun {
         self.walk = walk
     }
 
-    /// For a range that was read to its end, and has turned out too long for its window.
+    /// Creates a run for a range that was read to its end, but turned out too long for one part.
     convenience init(
         _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, ended walk: RangeWalk, bytes: Int
     ) {
@@ -45,7 +46,8 @@ public final class ReadRun {
         rest = Rest(start: ResponseParts.Position(), partBytes: bytes)
     }
 
-    /// - Parameter revision: the current one when the request was carried out.
+    /// Creates a run that performs the reads listed in `response`.
+    /// - Parameter revision: the store's revision when the request was executed.
     init(_ request: [UInt8], _ header: ResponseHeader, keeping revision: Int64, _ response: ResponseParts) {
         self.request = request
         self.header = header
@@ -55,13 +57,14 @@ public final class ReadRun {
         keepRevisions()
     }
 
-    /// The end of a response, whose size is known. It is read again as the client takes it.
+    /// The end of a long response, of which the run keeps only the size. Its results are read again, part by part, as
+    /// the client receives them.
     private struct Rest {
         var start: ResponseParts.Position
         var bytes: Int = 0
-        /// See ``RangeCursor/partBytes``.
+        /// The size of a part that was dropped as too long; see ``RangeCursor/partBytes``.
         var partBytes: Int = 0
-        /// Receives all but the rows while the size is measured.
+        /// A buffer that receives all fields except the rows while the size is measured.
         var scratch: [UInt8] = []
     }
 
@@ -80,7 +83,7 @@ public final class ReadRun {
         undecided = Undecided(command: command, evaluation: store.beginCompares(command, in: request))
     }
 
-    /// Ranges may read older revisions than the current one.
+    /// Lowers `revision` to the oldest revision that any range of the response asks for.
     private func keepRevisions() {
         for case .range(let command, _, _) in response.parts where command.revision > 0 {
             revision = min(revision, command.revision)
@@ -93,14 +96,14 @@ public final class ReadRun {
     /// Whether all of a long response has been measured, so that the next step ends the run without reading.
     public var isMeasured: Bool { rest != nil && response.isRead }
 
-    /// After the run has ended: the encoded response or its first piece, which is removed from the run.
+    /// Removes and returns the encoded response, or its first piece. The run must have ended.
     public func takeResponse() -> [UInt8] {
         precondition(undecided == nil && response.isRead, "the response of a run that has not ended")
         defer { message = [] }
         return message
     }
 
-    /// After the run has ended: the position of the rest of the response; nil if there is none.
+    /// Returns the cursor for the rest of a long response, or nil if there is no rest. The run must have ended.
     public func takeRest() -> RangeCursor? {
         guard let rest = rest.take(), rest.bytes > 0 else { return nil }
         return RangeCursor(
@@ -109,7 +112,7 @@ public final class ReadRun {
     }
 
     /// Performs the next slice.
-    /// - Parameter kept: the window of the response. What follows it is only measured, see ``takeRest()``.
+    /// - Parameter kept: the part size of the response. Anything beyond it is only measured; see ``takeRest()``.
     /// - Returns: whether the run has ended.
     public func step(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int = .max
@@ -144,7 +147,7 @@ public final class ReadRun {
         return try response.join(header, &budget, into: &message)
     }
 
-    /// As `step`, with the complete response appended to `out`.
+    /// Performs a slice like `step`, and appends the response to `out` if it is then complete.
     /// - Returns: false when there is more to do; nothing is appended then.
     func finish(
         in store: KeyValueStore, _ budget: inout ReadBudget, into out: inout [UInt8]
@@ -176,8 +179,8 @@ public final class ReadRun {
         return memory
     }
 
-    /// - Parameter measuresRest: whether to go on behind `kept` bytes.
-    /// - Returns: whether all parts have been read.
+    /// Reads the response's parts as far as the budget allows, and returns whether all have been read.
+    /// - Parameter measuresRest: whether to continue after `kept` bytes by measuring the remaining results.
     private func read(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int, measuresRest: Bool
     ) throws(StoreError) -> Bool {
@@ -206,7 +209,7 @@ public final class ReadRun {
         return true
     }
 
-    /// - Returns: whether the next part is complete.
+    /// Reads or measures more of the current operation's response, and returns whether that is complete.
     private func readPart(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int
     ) throws(StoreError) -> Bool {

@@ -15,7 +15,7 @@ public struct ResponseHeader: Sendable, Equatable {
         self.term = term.rawValue
     }
 
-    /// The header of an operation inside a transaction.
+    /// Creates the header of an operation inside a transaction, which has only a revision.
     init(revision: Int64) {
         clusterID = 0
         memberID = 0
@@ -35,7 +35,7 @@ public struct ResponseHeader: Sendable, Equatable {
     /// Bytes that `append` adds.
     var fieldSize: Int { Wire.bytesFieldSize(1, encodedSize) }
 
-    /// Appends it as field 1 of a response, present even when it is empty.
+    /// Appends the header as field 1 of a response. The field is present even when the header is empty.
     public func append(to out: inout [UInt8]) {
         let start = out.count
         Wire.appendBytesHeader(1, count: encodedSize, to: &out)

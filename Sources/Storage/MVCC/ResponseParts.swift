@@ -5,8 +5,7 @@ package import MartletEtcdProto
 enum ResponsePart: Sendable {
     /// A `TxnResponse`: the parts of its operations follow, up to `end`.
     case txn(succeeded: Bool, end: Int)
-    /// - sees: everything through this revision.
-    /// - revision: of the header.
+    /// A `RangeResponse`. The read sees all changes through `sees`, and its header reports `revision`.
     case range(RangeCommand, sees: Revision, revision: Int64)
     case put(previous: Revision?, revision: Int64)
     case deleteRange(DeleteRangeCommand, count: Int, sees: Revision, revision: Int64)
@@ -26,7 +25,7 @@ enum ResponsePart: Sendable {
         }
     }
 
-    /// Its field number in `ResponseOp`.
+    /// The field number of this kind of response in `ResponseOp`.
     fileprivate var field: Int? {
         switch self {
         case .range: 1
@@ -44,19 +43,21 @@ struct ResponseParts: Sendable {
     /// A place in the response, between two fields of a part.
     struct Position: Sendable {
         var part: Int = 0
-        /// Nil before the part has begun.
+        /// The progress within the part's range, or nil before the part has begun.
         var walk: RangeWalk?
     }
 
-    /// In message order; the first one is the whole response.
+    /// The parts in message order. The first one stands for the whole response.
     var parts: [ResponsePart] = []
     /// The encoded parts, one after the other; a `TxnResponse` itself takes no bytes.
     var bodies: [UInt8] = []
-    /// The end in `bodies` of each part that has been read; beyond them if it was only measured.
+    /// The end offset in `bodies` of each part that has been read. For a part that was only measured, the offset lies
+    /// beyond `bodies`.
     var ends: [Int] = []
-    /// By part, the walk of a sorted range before its first result, so that it is not sorted again.
+    /// The walk of each sorted range, keyed by part and rewound to its first result, so that reading the part again
+    /// needs no second sort.
     private(set) var orders: [Int: RangeWalk] = [:]
-    /// Bytes of each part including nested ones; empty until all have been read.
+    /// The encoded size of each part, including nested parts. The array is empty until all parts have been read.
     private var sizes: [Int] = []
     /// Number of parts already in the message.
     private var joined = 0
@@ -73,8 +74,8 @@ struct ResponseParts: Sendable {
         orders.values.reduce(0) { $0 + ($1.sorter?.order.count ?? 0) * MemoryLayout<Revision>.stride }
     }
 
-    /// The next part has been read.
-    /// - Parameter walk: its walk, if it has one.
+    /// Records that the next part has been read, and ends at offset `end`.
+    /// - Parameter walk: the part's walk, if it has one.
     mutating func endPart(at end: Int, _ walk: consuming RangeWalk?) {
         if walk?.sorter != nil {
             walk?.sorter?.sent = 0
@@ -92,14 +93,13 @@ struct ResponseParts: Sendable {
         if case .txn(_, let end) = parts[part] { end } else { part + 1 }
     }
 
-    /// The size of a part as one of `responses`.
+    /// Returns the size of a part when it is wrapped as an element of `TxnResponse.responses`.
     private func wrappedSize(_ part: Int) -> Int {
         assert(part > 0, "the whole response is in no other one")
         return Wire.bytesFieldSize(3, parts[part].field.map { Wire.bytesFieldSize($0, sizes[part]) } ?? 0)
     }
 
-    /// Computes all sizes. O(parts).
-    /// - Returns: that of the message.
+    /// Computes the sizes of all parts, and returns the size of the whole message. O(parts).
     mutating func measure(_ header: ResponseHeader) throws(StoreError) -> Int {
         precondition(isRead, "\(ends.count) of \(parts.count) parts have been read")
         sizes = ends
@@ -120,7 +120,7 @@ struct ResponseParts: Sendable {
         return sizes[0]
     }
 
-    /// The message up to a position, as far as `bodies` has it. All parts have been measured.
+    /// Returns the encoded message up to `position`, as far as `bodies` holds it. All parts must have been measured.
     func message(before position: Position, _ header: ResponseHeader) -> [UInt8] {
         guard case .txn = parts[0] else { return bodies }
         var out: [UInt8] = []
@@ -131,13 +131,14 @@ struct ResponseParts: Sendable {
         return out
     }
 
-    /// A nested transaction has an empty header.
+    /// Returns the header of a transaction's part: `header` for the outermost, and an empty one for a nested
+    /// transaction.
     private func header(of part: Int, _ header: ResponseHeader) -> ResponseHeader {
         part == 0 ? header : ResponseHeader(revision: 0)
     }
 
     /// Appends the next parts of the message to `out`, directly after the previous ones.
-    /// - Returns: whether that was all.
+    /// - Returns: whether the message is complete.
     mutating func join(
         _ header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> Bool {
@@ -160,7 +161,7 @@ struct ResponseParts: Sendable {
         return true
     }
 
-    /// Appends what stands before a part's own fields.
+    /// Appends the tags and lengths that wrap a part, and for a transaction also its header and `succeeded`.
     func appendBeginning(of part: Int, _ header: ResponseHeader, to out: inout [UInt8]) {
         if part > 0 {
             let field = parts[part].field
@@ -186,12 +187,12 @@ struct ResponseParts: Sendable {
 }
 
 extension KeyValueStore {
-    /// Appends the next of a part's own fields.
+    /// Appends the next fields of one operation's response, as far as the budget allows.
     /// - Parameters:
-    ///   - header: of the whole response if the part is that; otherwise nil.
+    ///   - header: the response's header if the part is the whole response; otherwise nil.
     ///   - walk: nil before the part has begun. It stays nil if the part returns no range of keys.
     ///   - order: the part's entry in ``ResponseParts/orders``.
-    ///   - isMeasured: whether the walk adds up the rows' bytes in place of appending them.
+    ///   - isMeasured: whether the walk adds up the rows' bytes instead of appending them.
     /// - Returns: whether the part is complete.
     func appendNext(
         of part: ResponsePart, header: ResponseHeader?, _ walk: inout RangeWalk?, order: RangeWalk? = nil,
@@ -222,7 +223,7 @@ extension KeyValueStore {
 }
 
 extension EtcdError {
-    /// The text of etcd's gRPC library.
+    /// Returns the error for a response above the size limit, with the text that etcd's gRPC library uses.
     package static func responseTooLarge(_ bytes: Int) -> EtcdError {
         EtcdError(
             .resourceExhausted, "grpc: trying to send message larger than max (\(bytes) vs. \(ReadRun.responseLimit))")

@@ -5,14 +5,14 @@ struct SortedItem: Sendable {
     /// Bytes of a value that are kept for comparison; if two prefixes are equal, the rows are read.
     static let valueBytes = 256
 
-    /// Orders results that are equal in the sort target as their keys do. With the key as target, it orders all.
+    /// The result's position in key order. It breaks ties, and decides the whole order if the sort target is the key.
     var ordinal: Int
     var modified: Revision
     var created: Int64
     var version: Int64
     /// The value's prefix; only set when sorting by value.
     var value: [UInt8] = []
-    /// Whether `value` is all of it.
+    /// Whether `value` holds the whole value and not only a prefix.
     var hasWholeValue = true
 }
 
@@ -25,7 +25,7 @@ struct ResultSorter: Sendable {
     private var heapCount = 0
     /// The rows of the results in their order, once all are placed. `items` is empty then.
     private(set) var order: [Revision] = []
-    /// Results already appended to the response.
+    /// The number of results already appended to the response.
     var sent = 0
 
     init(limit: Int) {
@@ -67,7 +67,8 @@ struct ResultSorter: Sendable {
         return heapCount == 1
     }
 
-    /// All results have their final positions. A slow client keeps only their rows in memory.
+    /// Reduces the sorted items to their revisions, so that a slow client holds less memory. All results must be in
+    /// their final positions.
     mutating func finish() {
         if !items.isEmpty {
             order = items.map(\.modified)

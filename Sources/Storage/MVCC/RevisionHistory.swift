@@ -25,12 +25,12 @@ package struct RevisionHistory: Sendable {
 
     /// The newest entries of each key; not empty while in use. Slot 0 means "no history" and is never used.
     private var slots = SlotTable()
-    /// The full chunks of keys that have more, oldest first.
+    /// The older entries of keys that have more than one array of them, by slot, in full chunks with the oldest first.
     private var older: [UInt32: [[Entry]]] = [:]
     private var free = FreeSlots()
     package init() {}
 
-    /// Entries in all slots together.
+    /// The number of entries in all slots together.
     package private(set) var count = 0
 
     /// Adds the newest former revision of a key.
@@ -58,7 +58,7 @@ package struct RevisionHistory: Sendable {
     /// The entries of a slot. O(n).
     package func entries(of slot: UInt32) -> [Entry] { chunks(before: slot).flatMap { $0 } + slots[slot].entries }
 
-    /// Notes the entries of a slot that are not after `revision`. O(log n + chunks).
+    /// Adds the entries of a slot that are not after `revision` to `dropped`. O(log n + chunks).
     func collect(_ slot: UInt32, through revision: Revision, into dropped: inout DroppedRows) {
         guard slot != 0 else { return }
         for chunk in chunks(before: slot) { dropped.add(chunk[..<Self.upperBound(chunk, revision)]) }
@@ -135,7 +135,7 @@ package struct RevisionHistory: Sendable {
         free.add(slot)
     }
 
-    /// Drops the entries before `entry`, and that as well unless it is kept.
+    /// Drops a slot's entries before `entry`, and `entry` itself unless `keeping` is true.
     /// - Returns: the slot, 0 when nothing is left.
     private mutating func drop(from slot: UInt32, before entry: Entry, keeping: Bool) -> UInt32 {
         if !older.isEmpty, var chunks = older.removeValue(forKey: slot) {
@@ -158,8 +158,8 @@ package struct RevisionHistory: Sendable {
         return 0
     }
 
-    /// Does the same for one array and releases unused memory.
-    /// - Returns: how many were dropped.
+    /// Drops an array's entries before `entry`, and `entry` itself unless `keeping` is true, and releases their memory.
+    /// - Returns: the number of entries dropped.
     fileprivate static func drop(_ entries: inout [Entry], before entry: Entry, keeping: Bool) -> Int {
         let position = upperBound(entries, entry.revision) - (keeping ? 1 : 0)
         guard position > 0 else { return 0 }
@@ -171,7 +171,7 @@ package struct RevisionHistory: Sendable {
     /// heap block for each would take four times as much memory, and a compaction would have to free a million blocks.
     fileprivate enum Tail: Sendable {
         case one(Entry)
-        /// None while the slot is not in use.
+        /// The entries in an array, which is empty while the slot is not in use.
         case many([Entry])
 
         static let empty = Tail.many([])
@@ -222,8 +222,8 @@ package struct RevisionHistory: Sendable {
             }
         }
 
-        /// Drops the entries before `entry`, and that as well unless it is kept.
-        /// - Returns: how many.
+        /// Drops the entries before `entry`, and `entry` itself unless `keeping` is true.
+        /// - Returns: the number of entries dropped.
         mutating func drop(before entry: Entry, keeping: Bool) -> Int {
             switch consume self {
             case .one(let only):
@@ -239,7 +239,8 @@ package struct RevisionHistory: Sendable {
     }
 }
 
-/// The slots, in pieces: growing a single array would sometimes copy millions of slots in one step.
+/// The table of history slots, stored in pieces because growing a single array would sometimes copy millions of slots
+/// in one step.
 private struct SlotTable: Sendable {
     private static let pieceBits: UInt32 = 10
 
@@ -252,7 +253,7 @@ private struct SlotTable: Sendable {
         _modify { yield &pieces[Int(slot >> Self.pieceBits)][Int(slot & (1 << Self.pieceBits - 1))] }
     }
 
-    /// - Returns: the new slot's number.
+    /// Adds a slot that holds `tail`, and returns the new slot's number.
     mutating func append(_ tail: RevisionHistory.Tail) -> UInt32 {
         if pieces.last.map({ $0.count == 1 << Self.pieceBits }) ?? true {
             pieces.append([])
@@ -263,11 +264,11 @@ private struct SlotTable: Sendable {
     }
 }
 
-/// A stack of free slot numbers, in pieces for the same reason.
+/// A stack of free slot numbers, stored in pieces so that growing it never copies millions of them in one step.
 private struct FreeSlots: Sendable {
-    /// 1 KiB. glibc collects small freed blocks and sorts them when a block of that size or more is allocated. A
-    /// compaction that frees the entries of many keys allocates nothing else, so with larger pieces it would sort
-    /// thousands of blocks at once, which takes most of a millisecond.
+    /// The number of slots in a piece, which makes a piece 1 KiB. glibc collects small freed blocks and sorts them when
+    /// a block of 1 KiB or more is allocated. A compaction that frees the entries of many keys allocates nothing else,
+    /// so with larger pieces glibc would sort thousands of blocks at once, which takes most of a millisecond.
     private static let pieceEntries = 256
 
     private var pieces: [[UInt32]] = []

@@ -1,32 +1,34 @@
 internal import Base
 internal import MartletBackend
 
-/// What the ``SpaceLedger`` needs of each row, noted while the file is opened, so that the file is read only once. The
-/// ledger cannot be built in that pass, because the revision of the last compaction is stored behind the rows.
+/// The size and prefix of each row, recorded for the ``SpaceLedger`` while the file is opened, so that the file is read
+/// only once. The ledger itself cannot be built in that pass, because the revision of the last compaction is stored
+/// after the rows.
 package struct RowSizes: Sendable {
     struct Row {
         let main: Int64
-        /// `create_revision`; negative for a tombstone.
+        /// The row's `create_revision`, or a negative number for a tombstone.
         let created: Int64
         let sub: UInt32
         let bytes: UInt32
-        /// The bytes of the row that this one has replaced, unless that is a tombstone.
+        /// The size of the row that this one replaced, or 0 if there was none or it was a tombstone.
         let replaced: UInt32
-        /// A position in `prefixes`.
+        /// The position of the key's prefix in `prefixes`.
         let prefix: UInt32
 
         var isTombstone: Bool { created < 0 }
     }
 
-    /// Ascending by revision.
+    /// The recorded rows, ascending by revision.
     private(set) var rows: [Row] = []
     private(set) var prefixes: [[UInt8]] = []
     private var prefixNumbers: [[UInt8]: UInt32] = [:]
 
+    /// Records the next row of the file.
     /// - Parameter former: the key's newest row of an earlier main revision.
     mutating func add(_ row: RowKey, key: RawSpan, bytes: Int, created: Int64, former: RowKey?) {
         let prefix: [UInt8] = SpaceLedger.prefix(of: key)
-        // The first prefix without an account of its own stands for all further ones.
+        // All prefixes beyond the ledger's account limit share the number of the first such prefix.
         let number: UInt32 = prefixNumbers[prefix] ?? UInt32(min(prefixes.count, SpaceLedger.accountLimit))
         if number == prefixes.count {
             prefixNumbers[prefix] = number

@@ -2,27 +2,28 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// The rows in the backend's file that the next slice of a read is likely to need, in its order. They are found in the
-/// index alone, so that they can be brought into memory first. Nothing but speed depends on their being right.
+/// A prediction of the rows in the backend's file that the next slice of a read will need, in the order of the read.
+/// The prediction uses only the index, so that the rows can be prefetched. A wrong prediction costs only speed.
 package struct RowsAhead {
     package private(set) var rows: [Revision] = []
     private let store: KeyValueStore
     private let firstBuffered: Revision
     private var budget: ReadBudget
 
-    /// - Parameter units: of the slice.
+    /// Creates an empty prediction.
+    /// - Parameter units: the size of the next slice, in units of `ReadBudget`.
     package init(in store: KeyValueStore, units: Int) {
         self.store = store
         firstBuffered = store.backend.firstBufferedRow ?? .end(of: .max)
         budget = ReadBudget(units: units)
     }
 
-    /// - Parameter request: a `RangeRequest`.
+    /// Adds the rows that an encoded `RangeRequest` will read.
     package mutating func add(range request: [UInt8]) {
         if let command = try? RangeCommand(request) { add(command, in: request) }
     }
 
-    /// - Parameter request: a `TxnRequest`. Both branches count.
+    /// Adds the rows that an encoded `TxnRequest` may read in either of its branches.
     package mutating func add(txn request: [UInt8]) {
         guard let command = try? TxnCommand(request) else { return }
         for compare in command.compares where compare.target == .value || compare.target == .lease {
@@ -72,7 +73,7 @@ package struct RowsAhead {
         }
         if walk.onlyCounts || budget.isSpent { return }
         let isSorted: Bool = walk.sorter != nil
-        // A sort with a limit returns few of the keys that it visits.
+        // A sort with a limit returns few of the keys that it visits, so it needs their rows only to sort by value.
         let needsValues: Bool =
             isSorted ? command.sortTarget == .value || command.resultLimit == .max : !command.keysOnly
         var results: Int = isSorted ? .max : command.resultLimit - walk.admitted

@@ -1,15 +1,17 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// Who holds the bytes of a store's rows, and how many of them a compaction would free. It is derived from the rows
-/// (``KeyValueStore/surveyRows(limit:isFetched:)``), so all members arrive at the same sums. Only marks are stored.
+/// An account of how many bytes of the store's rows each key prefix uses, and how many bytes a compaction would free.
+/// The ledger is derived by scanning the rows (``KeyValueStore/surveyRows(limit:isFetched:)``), so all members arrive
+/// at the same sums. Only the marks, from which each prefix's growth counts, are stored in the backend.
 package struct SpaceLedger: Sendable {
-    /// The rows of one prefix, with their history.
+    /// The space that the rows of one key prefix use, including their history.
     package struct Account: Sendable, Equatable {
         package var bytes: Int = 0
-        /// The fewest bytes since ``SpaceLedger/mark(above:of:)``.
+        /// The lowest value of `bytes` since ``SpaceLedger/mark(above:of:)``. The account's growth counts from this
+        /// mark.
         var lowest: Int = 0
-        /// The fewest bytes since the survey was complete.
+        /// The lowest value of `bytes` since the ledger's first scan of the rows was complete.
         var scanned: Int = 0
 
         package var growth: Int { bytes - lowest }
@@ -22,39 +24,46 @@ package struct SpaceLedger: Sendable {
         }
     }
 
-    /// The levels of a key that are its prefix: those of a kind of Kubernetes' objects, such as `/registry/pods/`.
+    /// The number of a key's path components that form its prefix. Two identify a kind of Kubernetes object, such as
+    /// `/registry/pods/`.
     private static let levels: Int = 2
     private static let longestPrefix: Int = 256
-    /// Further prefixes share one account, so that clients who invent prefixes cost no memory.
+    /// The maximum number of prefixes with an account of their own. Further prefixes share one account, so that clients
+    /// who invent prefixes cost no memory.
     package static let accountLimit: Int = 4096
 
     private var accounts: [[UInt8]: Account] = [:]
     private var others: Account = Account()
-    /// A compaction at `revision` frees `bytes` more than one at the step before. Ascending.
+    /// The bytes that compactions would free, in steps that ascend by revision. A compaction at a step's `revision`
+    /// frees `bytes` more than a compaction at the step before.
     private var history: [(revision: Int64, bytes: Int)] = []
-    /// The tombstones of the newest revision, which only a compaction at a later one frees.
+    /// The bytes of the tombstones at the newest revision. Only a compaction at a later revision frees them.
     private var tombstones: (revision: Int64, bytes: Int) = (0, 0)
-    /// By when their rows were added, as a rounded distance from `start`, the bytes of each prefix.
+    /// The bytes that each prefix has added, grouped by when they were added. The key is the rounded distance of the
+    /// rows' revision from `start`.
     private var additions: [Int64: [[UInt8]?: Int]] = [:]
-    /// The store's revision when the survey began.
+    /// The store's revision when the scan of its rows began.
     var start: Int64?
-    /// Rows whose predecessors are not in `history` yet, in their order.
+    /// The scanned rows, in order, for which the size of the row that they replaced is not yet added to `history`.
     var unmeasured: ArraySlice<(revision: Int64, former: Revision?, tombstone: Int)> = []
     private let stepBytes: Int
     /// The first row that is not counted yet.
     var next: Revision = .zero
-    /// Whether the survey has reached the newest row once. From then on it lags by one slice at most.
+    /// Whether the scan has reached the newest row once. From then on it lags by one slice at most.
     package private(set) var isComplete: Bool = false
     package private(set) var bytes: Int = 0
     /// Whether ``Account/growth`` counts from a mark.
     package var isMarked: Bool = false
 
-    /// - Parameter stepBytes: how exactly ``compaction(freeing:through:)`` chooses.
+    /// Creates an empty ledger.
+    /// - Parameter stepBytes: the granularity, in bytes, with which ``compaction(freeing:through:)`` chooses a
+    ///   revision.
     package init(stepBytes: Int) { self.stepBytes = stepBytes }
 
     // MARK: Prefixes
 
-    /// Through the last `/` of the first levels; empty for a key without levels. A `/` at the start ends no level.
+    /// Returns the first two path components of a key, or its only one, with the trailing `/`. The result is empty for
+    /// a key without components. A `/` at the start of the key does not end a component.
     package static func prefix(of key: RawSpan) -> [UInt8] {
         var length = 0
         var found = 0
@@ -69,8 +78,8 @@ package struct SpaceLedger: Sendable {
 
     package func account(of prefix: [UInt8]) -> Account { accounts[prefix] ?? others }
 
-    /// The prefix that has grown most since the survey was complete, or the largest if none has grown by a fiftieth of
-    /// the store. Its name is nil for all those without an account of their own. O(accounts).
+    /// The prefix that has grown most since the first scan was complete, or the largest if none has grown by a fiftieth
+    /// of the store. A nil `prefix` stands for all prefixes without an account of their own. O(accounts).
     package var filling: (prefix: [UInt8]?, bytes: Int) {
         func rank(_ account: Account) -> (Int, Int) {
             let growth: Int = account.bytes - account.scanned
@@ -84,8 +93,8 @@ package struct SpaceLedger: Sendable {
         return (own.key, own.value.bytes)
     }
 
-    /// Lets the growth of all accounts count from the quota. What lies above it already is charged
-    /// to those who have added the newest bytes. O(accounts).
+    /// Sets the marks, so that the growth of all accounts counts from the point where the store reached its quota.
+    /// Bytes that are already above the quota are charged to the prefixes that added the newest rows. O(accounts).
     /// - Parameters:
     ///   - excess: the bytes in use above the quota.
     ///   - used: all bytes in use.
@@ -107,7 +116,7 @@ package struct SpaceLedger: Sendable {
         isMarked = true
     }
 
-    /// What the growth of each account counts from: docs/formats/backend.md. O(accounts).
+    /// The record of the mark from which each account's growth counts. Format: docs/formats/backend.md. O(accounts).
     package var encodedMarks: [UInt8] {
         var record: [UInt8] = []
         Wire.appendVarintField(2, UInt64(others.lowest), to: &record)
@@ -139,7 +148,7 @@ package struct SpaceLedger: Sendable {
         for (prefix, account) in accounts { accounts[prefix] = marked(account, prefix) }
     }
 
-    /// The survey has reached the newest row.
+    /// Records that the scan has reached the newest row.
     mutating func complete() {
         if !isComplete { changeAll { $0.scanned = $0.bytes } }
         isComplete = true
@@ -153,14 +162,16 @@ package struct SpaceLedger: Sendable {
     /// Counts a row whose bytes have been in the store since `revision`.
     mutating func add(_ count: Int, to prefix: [UInt8], since revision: Int64) {
         add(count, to: prefix)
-        // Five significant bits keep the table small, however many revisions there are.
+        // The distance is rounded to five significant bits, which keeps `additions` small however many revisions there
+        // are.
         let distance: Int64 = revision - (start ?? 0)
         let dropped: Int = max(0, 59 - distance.magnitude.leadingZeroBitCount)
         let name: [UInt8]? = accounts[prefix] == nil ? nil : prefix
         additions[(distance >> dropped) << dropped, default: [:]][name, default: 0] += count
     }
 
-    /// - Parameter change: the bytes of a row, negative for one that is removed.
+    /// Charges a row to the account of `prefix`.
+    /// - Parameter change: the bytes of the row, negative for a row that is removed.
     mutating func add(_ change: Int, to prefix: [UInt8]) {
         bytes += change
         if let place = accounts.index(forKey: prefix) {
@@ -178,8 +189,8 @@ package struct SpaceLedger: Sendable {
 
     // MARK: History
 
-    /// A row at `revision` has replaced one of so many bytes.
-    /// - Parameter tombstone: the row's own bytes, if it is one.
+    /// Records that a row at `revision` has replaced a row of `count` bytes, which a compaction can then free.
+    /// - Parameter tombstone: the new row's own bytes if it is a tombstone, otherwise 0.
     mutating func addRow(at revision: Int64, replacing count: Int, tombstone: Int) {
         let passed: Int = tombstones.revision < revision ? tombstones.bytes : 0
         tombstones = (revision, tombstones.bytes - passed + tombstone)

@@ -3,7 +3,7 @@ public import MartletEtcdProto
 
 /// Why the store did not execute a request.
 public enum StoreError: Error, Equatable, Sendable, CustomStringConvertible {
-    /// The error for the client; the store is unchanged, unless it is `damagedPage`.
+    /// The request failed with this error for the client. The store is unchanged, unless the error is `damagedPage`.
     case rejected(EtcdError)
     /// The request is not a valid message.
     case malformed(WireError)
@@ -12,8 +12,8 @@ public enum StoreError: Error, Equatable, Sendable, CustomStringConvertible {
     /// Whether a damaged page is the cause.
     package var isDamage: Bool { if case .backend(.damaged) = self { true } else { false } }
 
-    /// The error as that of a read which only serves a response. A damaged page then concerns the client alone: the
-    /// changes of its request have been made.
+    /// This error as it is reported for a read that only fills in a response. A damaged page then concerns the client
+    /// alone, because the changes of its request have already been made.
     var inResponse: StoreError { isDamage ? .rejected(.damagedPage) : self }
 
     public var description: String {

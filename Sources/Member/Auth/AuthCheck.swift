@@ -4,7 +4,7 @@ public import MartletMVCC
 
 /// The user of a request and the auth revision at which the user was authenticated. Entries contain it in their header.
 public struct ClientIdentity: Sendable, Equatable {
-    /// Empty for no user.
+    /// The user's name, which is empty if the request has no user.
     public var user: [UInt8]
     public var revision: UInt64
 
@@ -17,7 +17,7 @@ public struct ClientIdentity: Sendable, Equatable {
     public static let anonymous = ClientIdentity()
 }
 
-// Permission checks. All requests pass while authentication is disabled.
+// These methods check permissions. All requests pass while authentication is disabled.
 extension AuthStore {
     /// Checks that the user has the role `root`, which administration requires.
     public mutating func checkAdministrator(_ identity: ClientIdentity) throws(EtcdError) {
@@ -27,8 +27,8 @@ extension AuthStore {
         guard rights(of: identity.user).isRoot else { throw .permissionDenied }
     }
 
-    /// Checks that the client has credentials. They may be older than a change of users and roles. As in etcd, a
-    /// certificate without a common name counts: its identity has a revision, but no user and so no rights.
+    /// Checks that the client has credentials, even if they predate a change of users and roles. As in etcd, a
+    /// certificate without a common name passes: its identity has a revision, but no user and so no rights.
     public func checkUser(_ identity: ClientIdentity) throws(EtcdError) {
         guard !isEnabled || identity != .anonymous else { throw .userEmpty }
     }
@@ -76,11 +76,12 @@ extension AuthStore {
         try checkRead(identity, KeyRange(bytes, command.key, command.rangeEnd))
     }
 
-    /// Whether all keys of a lease lie in these ranges, which are disjoint and ascending.
+    /// A function that tells whether all keys of a lease lie in the given ranges, which are disjoint and ascending.
     public typealias LeasedKeys = (LeaseID, [KeyRange]) -> Bool
 
-    /// - Parameter leased: a user who attaches a key to a lease can cause all its keys to be deleted, so needs write
-    ///   permission for each.
+    /// Checks that the user may execute a put.
+    /// - Parameter leased: tests the keys of the put's lease. A user who attaches a key to a lease can cause all its
+    ///   keys to be deleted, and so needs write permission for each.
     public mutating func check(
         _ command: PutCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {
@@ -94,8 +95,8 @@ extension AuthStore {
         if command.returnsPrevious { try checkRead(identity, key: key) }
     }
 
-    /// Checks that the user may delete the keys of a lease by revoking it, or only read them. An administrator may, at
-    /// any auth revision: a leader revokes expired leases as root.
+    /// Checks that the user may delete the keys of a lease by revoking it, or with `onlyReads` read them. An
+    /// administrator passes at any auth revision, because a leader revokes expired leases as root.
     public mutating func check(
         keysOf lease: LeaseID, onlyReads: Bool = false, _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {
@@ -104,7 +105,8 @@ extension AuthStore {
         guard leased(lease, onlyReads ? rights.reads.ranges : rights.writes.ranges) else { throw .permissionDenied }
     }
 
-    /// Checks that the user may see that these keys are attached to a lease. An administrator may, as above.
+    /// Checks that the user may see that these keys are attached to a lease. An administrator passes at any auth
+    /// revision.
     public mutating func checkRead(
         ofKeys keys: @autoclosure () -> [[UInt8]], _ identity: ClientIdentity
     ) throws(EtcdError) {
@@ -121,7 +123,8 @@ extension AuthStore {
         if command.returnsPrevious { try checkRead(identity, range) }
     }
 
-    /// Compares count as reads. Both branches are checked, whichever is executed, including nested transactions.
+    /// Checks that the user may execute a transaction. Compares count as reads. Both branches are checked, whichever is
+    /// executed, including nested transactions.
     public mutating func check(
         _ command: TxnCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {

@@ -4,11 +4,11 @@ public import MartletEtcdProto
 /// A user as stored in bucket `authUsers`: `authpb.User`. Format: docs/formats/backend.md, "Buckets".
 public struct UserRecord: Sendable, Equatable {
     public var name: [UInt8]
-    /// bcrypt text; empty for a user without a password.
+    /// The bcrypt hash of the password as text, which is empty for a user without a password.
     public var password: [UInt8]
-    /// Ascending, each once.
+    /// The names of the user's roles, ascending and without duplicates.
     public var roles: [[UInt8]]
-    /// The user may only authenticate with a certificate.
+    /// Whether the user has no password, and may authenticate only with a certificate.
     public var hasNoPassword: Bool
     /// Whether the record contains options. Preserved because members compare the encoded bytes.
     var hasOptions: Bool
@@ -44,7 +44,7 @@ public struct UserRecord: Sendable, Equatable {
 
 /// A permission of a role for a key or a range of keys: `authpb.Permission`.
 public struct Permission: Sendable, Equatable {
-    /// Unknown values are stored unchanged and grant no access.
+    /// The access that a permission grants. Unknown values are stored unchanged and grant no access.
     public struct Kind: RawRepresentable, Sendable, Hashable {
         public var rawValue: UInt64
 
@@ -60,7 +60,7 @@ public struct Permission: Sendable, Equatable {
 
     public var kind: Kind
     public var key: [UInt8]
-    /// Empty for the one key; `[0]` for all keys from `key` on.
+    /// The end of the range, which is empty for the single key, and `[0]` for all keys from `key` on.
     public var rangeEnd: [UInt8]
 
     public init(kind: Kind, key: [UInt8], rangeEnd: [UInt8] = []) {
@@ -81,7 +81,7 @@ public struct Permission: Sendable, Equatable {
     /// The permission that clients see for the role `root`.
     public static let everything = Permission(kind: .readWrite, key: [], rangeEnd: [0])
 
-    /// `authpb.Permission`.
+    /// The permission encoded as an `authpb.Permission`.
     public var encoded: [UInt8] {
         var out: [UInt8] = []
         append(to: &out)

@@ -25,7 +25,7 @@ public enum AuthRequest: Sendable, Equatable {
         }
     }
 
-    /// Whether applying it requires bcrypt.
+    /// Whether the request carries no password hash where one is needed, so that applying it requires bcrypt.
     public var holdsClearPassword: Bool {
         switch self {
         case .addUser(_, let secret, let hasNoPassword): !hasNoPassword && secret.hashed.isEmpty
@@ -54,7 +54,7 @@ public enum AuthRequest: Sendable, Equatable {
         case grantPermission
         case revokePermission
 
-        /// nil for requests that do not change users or roles.
+        /// Converts the kind of a log entry's request. Fails for requests that do not change users or roles.
         public init?(_ kind: InternalRequest.Kind) {
             switch kind {
             case .authEnable: self = .enable

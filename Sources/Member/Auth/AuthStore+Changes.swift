@@ -4,10 +4,10 @@ public import MartletEtcdProto
 
 /// The rules for changes of users and roles that differ between releases of etcd.
 public struct AuthRules: Sendable, Equatable {
-    /// Since 3.5 an entry without a password creates a user who cannot log in with one. Before, it meant the empty
-    /// password.
+    /// Whether an entry without a password creates a user who cannot log in with one, as it does since etcd 3.5. Before
+    /// 3.5 such an entry set the empty password.
     public var emptyPasswordIsNone: Bool
-    /// Since 3.6 a permission for a range that contains no key is refused.
+    /// Whether a permission for a range that contains no key is refused, as it is since etcd 3.6.
     public var refusesEmptyRanges: Bool
 
     public init(emptyPasswordIsNone: Bool = true, refusesEmptyRanges: Bool = true) {
@@ -16,7 +16,7 @@ public struct AuthRules: Sendable, Equatable {
     }
 }
 
-// The changes, with etcd's rules for refusing them. A refused request changes nothing.
+// These methods change users and roles, and refuse requests by etcd's rules. A refused request changes nothing.
 extension AuthStore {
     /// Applies a change from the log.
     /// - Parameters:
@@ -133,8 +133,8 @@ extension AuthStore {
     /// Applies a login whose password was verified by the member that received the request.
     /// - Parameters:
     ///   - tokenPrefix: random letters from that member; empty if the cluster uses signed tokens.
-    ///   - index: of the entry.
-    ///   - form: of the token that is returned; both are accepted.
+    ///   - index: the index of the login's log entry.
+    ///   - form: the form of the token that is returned. Both forms are accepted afterwards.
     /// - Returns: the simple token, which every member accepts from now on.
     public mutating func authenticate(
         _ name: [UInt8], tokenPrefix: String, index: UInt64, form: SimpleTokens.Form = .ownIndex

@@ -1,8 +1,8 @@
 package import MartletEtcdProto
 package import MartletMVCC
 
-// The checks that make a revocation take effect. Only the member that receives a request makes them, and never when it
-// applies an entry, so that it stays equal to an etcd in its cluster.
+// These checks make a revocation of rights take effect. They run only on the member that receives a request, and never
+// while an entry is applied, so that the member's state stays equal to that of an etcd in the same cluster.
 extension AuthStore {
     /// Checks that a login is no older than the last change of its own user. etcd lets some calls pass at any revision.
     package func checkLogin(_ identity: ClientIdentity) throws(EtcdError) {
@@ -10,8 +10,8 @@ extension AuthStore {
         guard identity.revision >= lastChange(ofUser: identity.user) else { throw .oldAuthRevision }
     }
 
-    /// Whether a client that was permitted to read these ranges as `identity` may go on.
-    /// - Parameter identity: anonymous if authentication was off then.
+    /// Whether a client that was permitted to read these ranges as `identity` may still read them.
+    /// - Parameter identity: the client's identity at the first check, which is anonymous if authentication was off.
     package mutating func stillPermitsReads(_ identity: ClientIdentity, of ranges: @autoclosure () -> [KeyRange])
         -> Bool
     {
@@ -21,7 +21,7 @@ extension AuthStore {
         return ranges().allSatisfy(rights(of: identity.user).mayRead)
     }
 
-    /// Refuses a grant that is to narrow a permission, and would leave the wider one in the role.
+    /// Refuses a grant that is meant to narrow a permission, but would leave the wider permission in the role.
     package func checkEffect(of request: AuthRequest) throws(EtcdError) {
         guard case .grantPermission(let name, let wanted?) = request, let role = role(name) else { return }
         let replaced: Int? = role.permissionReplaced(by: wanted)

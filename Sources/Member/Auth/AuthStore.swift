@@ -17,7 +17,7 @@ public typealias PasswordHash = @Sendable (_ password: [UInt8], _ salt: [UInt8])
 /// change of a user or a role and when authentication is switched off.
 public struct AuthStore: Sendable {
     public private(set) var isEnabled = false
-    /// Counts the changes, from 1. A request that was checked at an older revision is refused.
+    /// The auth revision, which counts the changes from 1. A request that was checked at an older revision is refused.
     public private(set) var revision: UInt64 = 0
     private var users: [[UInt8]: UserRecord] = [:]
     private var roles: [[UInt8]: RoleRecord] = [:]
@@ -25,18 +25,20 @@ public struct AuthStore: Sendable {
     private var holders: [[UInt8]: Set<[UInt8]>] = [:]
     /// The permissions of each user, computed on first use.
     private var rights: [[UInt8]: Rights] = [:]
-    /// The revision at which each user was added or got its password; absent if that was before the start.
+    /// The revision at which each user was added or last got a new password. A user is absent if that happened before
+    /// this store was loaded.
     private var passwordRevisions: [[UInt8]: UInt64] = [:]
-    /// The revision of the last change of each user, and of each role; absent if that was before the start.
+    /// The revision of the last change of each user, and below of each role. A name is absent if its last change
+    /// happened before this store was loaded.
     private var userRevisions: [[UInt8]: UInt64] = [:]
     private var roleRevisions: [[UInt8]: UInt64] = [:]
-    /// The revision at the start. Any earlier change may be as late as this.
+    /// The auth revision when this store was loaded, which is an upper bound for the revision of any earlier change.
     private var startRevision: UInt64 = 0
-    /// Whether authentication has been enabled at any time since the start.
+    /// Whether authentication has been enabled at any time since the member started.
     package private(set) var hasBeenEnabled: Bool = false
-    /// Whether the backend says if authentication is enabled, which it does from the first time that it was.
+    /// Whether the backend has the key `authEnabled`, which is first written when authentication is first enabled.
     private var hasStoredSwitch: Bool = false
-    /// Not stored.
+    /// The valid simple tokens, which exist only in memory.
     public internal(set) var tokens = SimpleTokens()
 
     public static let rootUser = Array("root".utf8)
@@ -88,7 +90,7 @@ public struct AuthStore: Sendable {
         }
     }
 
-    /// A record must be stored under its own name, because changes write it there.
+    /// Checks that a record is stored under its own name, because later changes write it under that name.
     private static func check(
         _ name: [UInt8], of row: (key: [UInt8], value: [UInt8]), _ bucket: String
     ) throws(BackendError) {
@@ -97,9 +99,10 @@ public struct AuthStore: Sendable {
         }
     }
 
-    /// Takes over the tokens of the store that this one replaces, except those that the entries in between have ended.
+    /// Takes over the tokens of `former`, the store that this one replaces. Tokens that the entries between the two
+    /// stores have invalidated are dropped.
     public mutating func inheritTokens(of former: AuthStore) {
-        // The entries in between may have enabled authentication and disabled it again.
+        // The entries between the two stores may have enabled authentication and disabled it again.
         hasBeenEnabled = hasBeenEnabled || former.hasBeenEnabled || hasStoredSwitch && !former.hasStoredSwitch
         for (name, user) in users {
             passwordRevisions[name] =
@@ -112,7 +115,8 @@ public struct AuthStore: Sendable {
         tokens = kept
     }
 
-    /// A copy for another thread. With the tokens it would make each use of one copy them all.
+    /// A copy of the store without its tokens, for another thread. If the copy shared the tokens, each use of a token
+    /// would copy the whole table.
     package var withoutTokens: AuthStore {
         var copy: AuthStore = self
         copy.tokens = SimpleTokens()
@@ -124,13 +128,14 @@ public struct AuthStore: Sendable {
         users[name] == nil ? revision : userRevisions[name] ?? startRevision
     }
 
-    /// The same, including the changes of the user's roles.
+    /// Returns the latest revision at which a user, or any of the user's roles, may have changed.
     func lastChange(ofRightsOf name: [UInt8]) -> UInt64 {
         (users[name]?.roles ?? []).reduce(lastChange(ofUser: name)) { max($0, roleRevisions[$1] ?? startRevision) }
     }
 
-    /// The identity by which a request that has passed its check is checked again: at the current revision, so that
-    /// only its user's rights count. If the user has been deleted or has another password, the revision stays old.
+    /// Returns the identity with which to recheck a request that has already passed its check. The result has the
+    /// current auth revision, so that only the user's rights count. If the user has been deleted or has another
+    /// password, the revision stays old.
     package func renewed(_ identity: ClientIdentity) -> ClientIdentity {
         guard identity.revision < revision, users[identity.user] != nil,
             identity.revision >= passwordRevisions[identity.user] ?? 0
@@ -142,9 +147,9 @@ public struct AuthStore: Sendable {
 
     public func user(_ name: [UInt8]) -> UserRecord? { users[name] }
     public func role(_ name: [UInt8]) -> RoleRecord? { roles[name] }
-    /// Ascending by name. O(n log n).
+    /// All users, ascending by name. O(n log n).
     public var allUsers: [UserRecord] { users.values.sorted { precedes($0.name, $1.name) } }
-    /// Ascending by name. O(n log n).
+    /// All roles, ascending by name. O(n log n).
     public var allRoles: [RoleRecord] { roles.values.sorted { precedes($0.name, $1.name) } }
 
     /// The permissions of a user: all with the role `root`, none if there is no such user.
@@ -190,7 +195,8 @@ public struct AuthStore: Sendable {
     /// Changes an existing role without copying or encoding its permissions, of which it may have thousands.
     mutating func updateRole(_ name: [UInt8], in backend: BufferedBackend, _ change: (inout RoleRecord) -> Void) {
         guard var role = roles.removeValue(forKey: name) else { preconditionFailure("a missing role is changed") }
-        // An uncommitted put of the role shares its array of permissions, which the change would have to copy.
+        // Drop any uncommitted put of the role first: it shares the array of permissions, which the change would then
+        // have to copy.
         backend.delete(name, in: .authRoles)
         change(&role)
         store(role, in: backend)

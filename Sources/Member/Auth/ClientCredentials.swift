@@ -8,20 +8,21 @@ public enum ClientCredentials: Sendable, Equatable {
     case simpleToken(String)
     /// The claims of a signed token, which has been verified.
     case claims(ClientIdentity)
-    /// The same for a token that also names the stored password with which its user has logged in. While the user has
-    /// that password, changes of users and roles do not end the token. It is indirect to keep requests small.
+    /// The claims of a verified token that also names the stored password with which its user logged in. While the user
+    /// has that password, changes of users and roles do not invalidate the token. The case is indirect to keep requests
+    /// small.
     indirect case boundClaims(ClientIdentity, password: [UInt8])
     /// A token that is expired, malformed or has an invalid signature.
     case invalidToken
     /// The common name in a client certificate, which has been verified; empty if it has none.
     case certificate(commonName: String)
-    /// For the later steps of a call whose client was identified on arrival. They have the user's current rights, until
-    /// the user is deleted or gets another password.
+    /// The identity for the later steps of a call whose client was identified on arrival. Those steps have the user's
+    /// current rights, until the user is deleted or gets another password.
     case authenticated(ClientIdentity)
-    /// For a request that the server makes by itself.
+    /// The credentials of a request that the server itself issues.
     case root
 
-    /// Whether they are a token, which can expire, and which a new password ends.
+    /// Whether the credentials are a token, which can expire, and which a new password invalidates.
     package var isToken: Bool {
         switch self {
         case .simpleToken, .claims, .boundClaims, .invalidToken: true
@@ -46,7 +47,7 @@ extension AuthStore {
     /// Identifies a client. O(1).
     /// - Parameters:
     ///   - applied: the index of the last applied entry.
-    ///   - timeToLive: of simple tokens; use extends it.
+    ///   - timeToLive: how long a simple token stays valid after this use.
     /// - Throws: ``EtcdError/invalidAuthToken``, after which clients log in again.
     public mutating func recognize(
         _ credentials: ClientCredentials, at now: Instant, applied: UInt64, timeToLive: Duration
@@ -55,7 +56,8 @@ extension AuthStore {
         case .none: return .known(.anonymous)
         case .claims(let identity): return .known(identity)
         case .boundClaims(let identity, let password):
-            // Healthy members can have different hashes of one password, so a mismatch leaves it to the revision.
+            // Healthy members can have different hashes of one password, so a mismatch does not refuse the token. The
+            // token's auth revision then decides.
             return .known(user(identity.user)?.password == password ? renewed(identity) : identity)
         case .certificate(let name): return .known(ClientIdentity(user: Array(name.utf8), revision: revision))
         case .authenticated(let identity): return .known(renewed(identity))

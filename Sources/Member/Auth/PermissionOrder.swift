@@ -7,7 +7,7 @@ internal import Base
 /// pattern-defeating quicksort (Peters 2021), and this type makes the same exchanges.
 package struct PermissionOrder {
     private static let longestInsertion: Int = 12
-    /// From this length on the pivot is a median of nine, and nearly sorted runs are mended in place.
+    /// The run length from which the pivot is a median of nine, and nearly sorted runs are repaired in place.
     private static let longRun: Int = 50
 
     private var items: [Permission]
@@ -35,7 +35,7 @@ package struct PermissionOrder {
                 unevenSplits -= 1
             }
             var (pivot, inversions): (Int, Int) = pivot(of: run)
-            // All twelve comparisons have found descending order.
+            // All twelve comparisons that chose the pivot found descending order, so the run is probably reversed.
             if inversions == 12 {
                 items[run].reverse()
                 pivot = run.upperBound - 1 - (pivot - run.lowerBound)
@@ -102,7 +102,7 @@ package struct PermissionOrder {
         return false
     }
 
-    /// Divides the items behind the first one, which is the pivot.
+    /// Partitions a run around its first item, which is the pivot.
     /// - Returns: where the upper part begins, and whether no item had to move.
     private mutating func partition(_ run: Range<Int>, withEqualFirst: Bool) -> (end: Int, isUnchanged: Bool) {
         func isLow(_ index: Int) -> Bool {

@@ -1,7 +1,8 @@
 internal import Base
 internal import MartletMVCC
 
-/// A user's ranges as a red-black tree of the shape that etcd's has.
+/// A user's permitted ranges in a red-black tree with the same shape as etcd's, used to judge reversed ranges as etcd
+/// does.
 ///
 /// A range whose end precedes its start holds no key, but etcd refuses the transaction around it unless its search of
 /// this tree finds a permission for the start. That search turns back at ranges between the two bounds, so its result
@@ -10,15 +11,15 @@ struct PermissionTree: Sendable {
     private struct Node {
         var range: KeyRange
         var isRed: Bool = true
-        /// Left, then right.
+        /// The indexes in `nodes` of the left and the right child.
         var children: [Int?] = [nil, nil]
     }
 
     private var nodes: [Node] = []
     private var root: Int?
 
-    /// O(n log n).
-    /// - Parameter ranges: in the order of the user's roles and of their permissions.
+    /// Builds the tree by inserting the ranges one by one. O(n log n).
+    /// - Parameter ranges: the ranges in the order of the user's roles and of their permissions.
     init(_ ranges: [KeyRange]) {
         for range in ranges {
             nodes.append(Node(range: range))
@@ -42,7 +43,8 @@ struct PermissionTree: Sendable {
         return !search(root)
     }
 
-    /// The insertion of Cormen et al., "Introduction to Algorithms", 13.3, which repairs on the way back.
+    /// Inserts a node below `top`, and rebalances as the recursion returns (Cormen et al., "Introduction to
+    /// Algorithms", 13.3).
     /// - Returns: the new top of the subtree.
     private mutating func insert(_ new: Int, below top: Int?) -> Int {
         guard let top else { return new }
@@ -67,7 +69,7 @@ struct PermissionTree: Sendable {
 
     private func isRed(_ index: Int?) -> Bool { index.map { nodes[$0].isRed } ?? false }
 
-    /// A rotation. The caller links `child` to what was above `parent`.
+    /// Rotates `child` above `parent`. The caller links `child` to the node that was above `parent`.
     private mutating func lift(_ child: Int, over parent: Int, from side: Int) {
         nodes[parent].children[side] = nodes[child].children[1 - side]
         nodes[child].children[1 - side] = parent

@@ -2,11 +2,11 @@ internal import MartletMVCC
 
 /// The keys that a user may read and write: the union of its roles' permissions.
 struct Rights: Sendable {
-    /// The role `root`: everything.
+    /// Whether the user has the role `root`, which permits everything.
     var isRoot = false
     private(set) var reads: KeyRangeSet = KeyRangeSet()
     private(set) var writes: KeyRangeSet = KeyRangeSet()
-    /// For reversed ranges.
+    /// The permitted ranges as etcd's trees, which are consulted only for a range whose end precedes its start.
     private var readTree = PermissionTree([])
     private var writeTree = PermissionTree([])
 

@@ -10,7 +10,7 @@ public struct RoleRecord: Sendable, Equatable {
     public private(set) var permissions: [Permission]
     /// About the size of ``encoded``, known without encoding the role.
     private(set) var estimatedBytes: Int
-    /// Whether no two permissions have the same key. They have only one order then, so a grant needs no sort.
+    /// Whether no two permissions have the same key. Only one order is possible then, so a grant needs no sort.
     private var hasDistinctKeys: Bool
 
     public init(name: [UInt8], permissions: [Permission] = []) {
@@ -81,11 +81,11 @@ public struct RoleRecord: Sendable, Equatable {
         for position in place.reversed() where permissions[position].rangeEnd == rangeEnd {
             estimatedBytes -= Self.estimatedBytes(of: permissions.remove(at: position))
         }
-        // This may have been the last key with several permissions.
+        // Recompute `hasDistinctKeys`, because this may have been the last key with several permissions.
         if place.count > 1 { self = RoleRecord(name: name, permissions: permissions) }
     }
 
-    /// The two keys, and eight bytes for the kind and for protobuf's tags and lengths.
+    /// Estimates a permission's encoded size: its two keys, plus eight bytes for the kind, tags and lengths.
     private static func estimatedBytes(of permission: Permission) -> Int {
         permission.key.count + permission.rangeEnd.count + 8
     }

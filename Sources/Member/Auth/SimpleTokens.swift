@@ -9,34 +9,34 @@ internal import Platform
 public struct SimpleTokens: Sendable {
     /// Which index a token ends with. An etcd accepts only the form that it issues; this store accepts both.
     public enum Form: Sendable {
-        /// That of the entry which created it: etcd before 3.5.3.
+        /// The token ends with the index of the entry that created it, as in etcd before 3.5.3.
         case ownIndex
-        /// The one before: etcd from 3.5.3 on.
+        /// The token ends with the index before that of the entry that created it, as in etcd from 3.5.3 on.
         case previousIndex
     }
 
     private struct Holder {
         var user: [UInt8]
-        /// The token in its other form.
+        /// The same login's token in the form `previousIndex`.
         var twin: String
-        /// Nil until a time is known.
+        /// When the token expires, or nil until the token's first use or the next scan for expired tokens sets a time.
         var expires: Instant?
     }
 
     /// The interval between searches for expired tokens.
     private static let expiryScanInterval: Duration = .seconds(1)
 
-    /// By the token with its own index.
+    /// The user and expiry of each valid token, keyed by the token in the form `ownIndex`.
     private var holders: [String: Holder] = [:]
-    /// The keys of `holders` by the tokens with the previous index.
+    /// A map from each token in the form `previousIndex` to its key in `holders`.
     private var twins: [String: String] = [:]
-    /// The key of the last login, even if it has ended.
+    /// The token of the last login in the form `ownIndex`, even if that token is no longer valid.
     private var newest: String?
     private var nextExpiryScan: Instant?
 
     public var count: Int { holders.count }
 
-    /// - Returns: the whole token. O(1).
+    /// Records the token of a login, and returns it in the requested form. O(1).
     mutating func assign(prefix: String, index: UInt64, to user: [UInt8], form: Form) -> String {
         let token = "\(prefix).\(index)"
         let twin = "\(prefix).\(index - 1)"
@@ -77,7 +77,8 @@ public struct SimpleTokens: Sendable {
         twins = Dictionary(holders.map { ($0.value.twin, $0.key) }) { first, _ in first }
     }
 
-    /// The entry that must be applied before an unknown token is judged; nil if it is invalid.
+    /// Returns the index of the entry that must be applied before an unknown token can be judged, or nil if the token
+    /// is certainly invalid.
     func awaitedEntry(for token: String, applied: UInt64) -> UInt64? {
         let parts = token.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 2, let index = UInt64(Substring(parts[1])) else { return nil }

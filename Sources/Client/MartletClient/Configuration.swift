@@ -81,7 +81,8 @@ extension EtcdClient {
 
         /// Takes them from memory.
         public init(trustedAuthorities: PEM?, identity: PEM? = nil) {
-            (self.trustedAuthorities, self.identity) = (trustedAuthorities, identity)
+            self.trustedAuthorities = trustedAuthorities
+            self.identity = identity
         }
     }
 

@@ -16,13 +16,19 @@ public struct Member: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(id: UInt64, name: String, peerURLs: [String] = [], clientURLs: [String] = [], isLearner: Bool = false) {
-        (self.id, self.name, self.isLearner) = (id, name, isLearner)
-        (self.peerURLs, self.clientURLs) = (peerURLs, clientURLs)
+        self.id = id
+        self.name = name
+        self.isLearner = isLearner
+        self.peerURLs = peerURLs
+        self.clientURLs = clientURLs
     }
 
     fileprivate init(_ member: Etcdserverpb_Member) {
-        (id, name, isLearner) = (member.id, member.name, member.isLearner)
-        (peerURLs, clientURLs) = (member.peerUrls, member.clientUrls)
+        id = member.id
+        name = member.name
+        isLearner = member.isLearner
+        peerURLs = member.peerUrls
+        clientURLs = member.clientUrls
     }
 }
 
@@ -48,8 +54,13 @@ public struct MemberStatus: Sendable, Hashable {
         id: UInt64, leader: UInt64?, version: String, revision: Int64, databaseBytes: Int64 = 0,
         databaseBytesInUse: Int64 = 0, errors: [String] = []
     ) {
-        (self.id, self.leader, self.version, self.revision) = (id, leader, version, revision)
-        (self.databaseBytes, self.databaseBytesInUse, self.errors) = (databaseBytes, databaseBytesInUse, errors)
+        self.id = id
+        self.leader = leader
+        self.version = version
+        self.revision = revision
+        self.databaseBytes = databaseBytes
+        self.databaseBytesInUse = databaseBytesInUse
+        self.errors = errors
     }
 }
 
@@ -78,7 +89,10 @@ extension EtcdClient {
 
     /// Adds a member, which is started afterwards.
     @discardableResult public func addMember(peerURLs: [String], asLearner: Bool = true) async throws -> Member {
-        let request: Etcdserverpb_MemberAddRequest = .with { ($0.peerUrls, $0.isLearner) = (peerURLs, asLearner) }
+        let request: Etcdserverpb_MemberAddRequest = .with {
+            $0.peerUrls = peerURLs
+            $0.isLearner = asLearner
+        }
         let response: Etcdserverpb_MemberAddResponse = try await call("Cluster/MemberAdd", request, as: .change)
         return Member(response.member)
     }
@@ -127,7 +141,9 @@ extension EtcdClient {
     /// Ends an alarm.
     public func disarm(_ alarm: Alarm) async throws {
         let request: Etcdserverpb_AlarmRequest = .with {
-            ($0.action, $0.memberID, $0.alarm) = (.deactivate, alarm.member, alarm.type)
+            $0.action = .deactivate
+            $0.memberID = alarm.member
+            $0.alarm = alarm.type
         }
         let _: Etcdserverpb_AlarmResponse = try await call("Maintenance/Alarm", request, as: .change)
     }

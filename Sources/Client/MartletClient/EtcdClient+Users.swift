@@ -12,7 +12,10 @@ public struct Permission: Sendable, Hashable {
     public let keys: KeyRange
 
     /// A permission to grant.
-    public init(_ access: Access, _ keys: KeyRange) { (self.access, self.keys) = (access, keys) }
+    public init(_ access: Access, _ keys: KeyRange) {
+        self.access = access
+        self.keys = keys
+    }
 }
 
 // While authentication is on, these need the role `root`.
@@ -28,7 +31,9 @@ extension EtcdClient {
     /// - Parameter password: nil for a user whom only a certificate names.
     public func addUser(_ name: String, password: String?) async throws {
         var request = Etcdserverpb_AuthUserAddRequest()
-        (request.name, request.password, request.options.noPassword) = (name, password ?? "", password == nil)
+        request.name = name
+        request.password = password ?? ""
+        request.options.noPassword = password == nil
         try await change("UserAdd", request)
     }
 
@@ -39,7 +44,10 @@ extension EtcdClient {
 
     /// Sets a user's password, which ends that user's tokens.
     public func changePassword(of user: String, to password: String) async throws {
-        let request = Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.password) = (user, password) }
+        let request = Etcdserverpb_AuthUserChangePasswordRequest.with {
+            $0.name = user
+            $0.password = password
+        }
         try await change("UserChangePassword", request)
     }
 
@@ -53,12 +61,19 @@ extension EtcdClient {
     /// Gives a user a role.
     public func grantRole(_ role: String, to user: String) async throws {
         try await change(
-            "UserGrantRole", Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (user, role) })
+            "UserGrantRole",
+            Etcdserverpb_AuthUserGrantRoleRequest.with {
+                $0.user = user
+                $0.role = role
+            })
     }
 
     /// Takes a role from a user.
     public func revokeRole(_ role: String, from user: String) async throws {
-        let request = Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (user, role) }
+        let request = Etcdserverpb_AuthUserRevokeRoleRequest.with {
+            $0.name = user
+            $0.role = role
+        }
         try await change("UserRevokeRole", request)
     }
 

@@ -66,7 +66,8 @@ public struct EtcdClient: Service {
     public var eachEndpoint: [(endpoint: String, client: EtcdClient)] {
         connections.endpoints.current.map { endpoint in
             var client: EtcdClient = self
-            (client.pinned, client.watches) = (endpoint, SharedWatches(connections, at: endpoint))
+            client.pinned = endpoint
+            client.watches = SharedWatches(connections, at: endpoint)
             return (endpoint.name, client)
         }
     }

@@ -25,7 +25,8 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
     private var isFinite: Bool = false
 
     init(isFinite: Bool = false, pulling begin: @escaping @Sendable () -> Next) {
-        (self.begin, self.isFinite) = (begin, isFinite)
+        self.begin = begin
+        self.isFinite = isFinite
     }
 
     /// These values, and then the end or an error. For tests of a program.

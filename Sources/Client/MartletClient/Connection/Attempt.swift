@@ -17,15 +17,15 @@ final class Attempt: Sendable {
     }
 
     /// For an attempt that has other members to go to.
-    struct Oversight {
+    struct Monitoring {
         let kind: CallKind
-        let patience: Duration
+        let probeTimeout: Duration
     }
 
     private typealias Bytes = Link.Transport.Bytes
 
     /// How long a connection may take before the next endpoint is tried. It goes on being made.
-    private static let patience: Duration = .milliseconds(300)
+    private static let connectWait: Duration = .milliseconds(300)
     static let renewal: String = "Lease/LeaseKeepAlive"
     private static let unconnected: RPCError = RPCError(code: .unavailable, message: "no connection yet")
 
@@ -37,17 +37,19 @@ final class Attempt: Sendable {
     private let options: CallOptions
     private let maxRequestBytes: Int
     private let monitor: Monitor<Endpoint>
-    private let oversight: Oversight?
+    private let monitoring: Monitoring?
     /// It goes ahead of other calls.
     private let isUrgent: Bool
     private let state: Atomic<Stage> = Atomic(.connecting)
 
     init(
         at endpoint: Endpoint, _ metadata: Metadata, until deadline: ContinuousClock.Instant,
-        _ configuration: EtcdClient.Configuration, monitor: Monitor<Endpoint>, oversight: Oversight? = nil,
+        _ configuration: EtcdClient.Configuration, monitor: Monitor<Endpoint>, monitoring: Monitoring? = nil,
         isUrgent: Bool = false
     ) {
-        (self.monitor, self.oversight, self.isUrgent) = (monitor, oversight, isUrgent)
+        self.monitor = monitor
+        self.monitoring = monitoring
+        self.isUrgent = isUrgent
         self.endpoint = endpoint
         dial = endpoint.dialForCall()
         self.metadata = metadata
@@ -62,13 +64,19 @@ final class Attempt: Sendable {
 
     /// Another call at the same member, with the same token.
     init(following other: Attempt) {
-        (endpoint, dial, metadata, deadline) = (other.endpoint, other.dial, other.metadata, other.deadline)
-        (options, maxRequestBytes, oversight) = (other.options, other.maxRequestBytes, other.oversight)
-        (monitor, isUrgent) = (other.monitor, other.isUrgent)
+        endpoint = other.endpoint
+        dial = other.dial
+        metadata = other.metadata
+        deadline = other.deadline
+        options = other.options
+        maxRequestBytes = other.maxRequestBytes
+        monitoring = other.monitoring
+        monitor = other.monitor
+        isUrgent = other.isUrgent
     }
 
     /// Whether the monitor is to repeat this call after an election, and has no term to notice one by.
-    var needsTerm: Bool { oversight?.kind == .idempotent && !monitor.knowsTerm }
+    var needsTerm: Bool { monitoring?.kind == .idempotent && !monitor.knowsTerm }
 
     /// Final: an attempt that was still connecting is abandoned.
     func end() -> Stage {
@@ -82,19 +90,19 @@ final class Attempt: Sendable {
         else { throw Self.unconnected }
     }
 
-    private func beginOversight(leave: @escaping @Sendable (Monitor<Endpoint>.Move) -> Void) {
-        guard let oversight else { return }
+    private func beginMonitoring(leave: @escaping @Sendable (Monitor<Endpoint>.Move) -> Void) {
+        guard let monitoring else { return }
         monitor.begin(
-            ObjectIdentifier(self), at: endpoint, as: oversight.kind, patience: oversight.patience, leave: leave)
+            ObjectIdentifier(self), at: endpoint, as: monitoring.kind, patience: monitoring.probeTimeout, leave: leave)
     }
 
-    private func endOversight(isAbandoned: Bool = false) {
-        if oversight != nil { monitor.end(ObjectIdentifier(self), isAbandoned: isAbandoned) }
+    private func endMonitoring(isAbandoned: Bool = false) {
+        if monitoring != nil { monitor.end(ObjectIdentifier(self), isAbandoned: isAbandoned) }
     }
 
     /// For a resumable stream: whether a request of it is unanswered.
     func expectResponse(_ isExpected: Bool) {
-        if oversight != nil { monitor.expectResponse(isExpected, for: ObjectIdentifier(self)) }
+        if monitoring != nil { monitor.expectResponse(isExpected, for: ObjectIdentifier(self)) }
     }
 
     /// - Parameter hedge: keeps the exchange running if the call moves on.
@@ -136,9 +144,9 @@ final class Attempt: Sendable {
     ) async throws -> [UInt8] {
         let loop = endpoint.executor.loop
         let response = loop.makePromise(of: [UInt8].self)
-        let hedge: Hedge? = oversight == nil ? nil : hedge
+        let hedge: Hedge? = monitoring == nil ? nil : hedge
         hedge?.add(response)
-        beginOversight { response.fail($0) }
+        beginMonitoring { response.fail($0) }
         // On the connection's thread, a call changes threads twice instead of at each frame.
         let executor: any TaskExecutor = isUrgent ? endpoint.executor.urgent : endpoint.executor
         let call = Task(executorPreference: executor) {
@@ -158,13 +166,13 @@ final class Attempt: Sendable {
         let connecting: Scheduled<Void>? =
             dial.link?.connectedSince != nil
             ? nil
-            : loop.scheduleTask(in: TimeAmount(Self.patience)) {
+            : loop.scheduleTask(in: TimeAmount(Self.connectWait)) {
                 if self.end() == .connecting { response.fail(Self.unconnected) }
             }
         defer {
             timer.cancel()
             connecting?.cancel()
-            endOversight(isAbandoned: Task.isCancelled)
+            endMonitoring(isAbandoned: Task.isCancelled)
         }
         do {
             let message: [UInt8] = try await withTaskCancellationHandler {
@@ -238,8 +246,8 @@ final class Attempt: Sendable {
         }
         let wait = Wait()
         let (moves, mover) = AsyncThrowingStream<Never, any Error>.makeStream()
-        beginOversight { mover.finish(throwing: $0) }
-        defer { endOversight() }
+        beginMonitoring { mover.finish(throwing: $0) }
+        defer { endMonitoring() }
         try await withThrowingTaskGroup(of: Void.self) { group in
             group.addTask { [self, options] in
                 try await dial.client().grpc.bidirectionalStreaming(
@@ -247,7 +255,7 @@ final class Attempt: Sendable {
                     serializer: Verbatim(), deserializer: Verbatim(), options: options
                 ) { response in
                     for try await message in response.messages {
-                        if !isResumable { self.endOversight() }
+                        if !isResumable { self.endMonitoring() }
                         wait.since.withLock { $0 = nil }
                         try await receive(Self.decode(message))
                         wait.since.withLock { $0 = .now }
@@ -255,7 +263,7 @@ final class Attempt: Sendable {
                 }
             }
             group.addTask { [self] in
-                try await Task.sleep(for: Self.patience)
+                try await Task.sleep(for: Self.connectWait)
                 if end() == .connecting { throw Self.unconnected }
                 if let longestWait { try await wait.exceeds(longestWait) } else { try await Latch().wait() }
             }

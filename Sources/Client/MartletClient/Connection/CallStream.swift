@@ -21,7 +21,10 @@ final class CallStream: ChannelDuplexHandler {
         try stream.pipeline.syncOperations.addHandler(CallStream(connection, isSecure: isSecure), position: .first)
     }
 
-    private init(_ connection: Keepalive, isSecure: Bool) { (self.connection, self.isSecure) = (connection, isSecure) }
+    private init(_ connection: Keepalive, isSecure: Bool) {
+        self.connection = connection
+        self.isSecure = isSecure
+    }
 
     func handlerAdded(context: ChannelHandlerContext) {
         unanswered = context

@@ -14,7 +14,11 @@ extension Connections {
                 return WatchTable.Point()
             }
             let response: Etcdserverpb_RangeResponse = try await attempt.unary(
-                "KV/Range", Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (key.data, true) })
+                "KV/Range",
+                Etcdserverpb_RangeRequest.with {
+                    $0.key = key.data
+                    $0.countOnly = true
+                })
             return WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
         } catch let status as RPCError {
             let verdict = Verdict(status, from: "")

@@ -28,7 +28,10 @@ extension Connections {
         do {
             let range: Etcdserverpb_RangeResponse? = try await answer(
                 to: "KV/Range",
-                Etcdserverpb_RangeRequest.with { ($0.key, $0.countOnly) = (ByteString("health").data, true) }, first)
+                Etcdserverpb_RangeRequest.with {
+                    $0.key = ByteString("health").data
+                    $0.countOnly = true
+                }, first)
             let list: Etcdserverpb_MemberListResponse? = try await answer(
                 to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
                 Attempt(following: first))

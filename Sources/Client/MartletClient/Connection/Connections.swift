@@ -98,12 +98,15 @@ package final class Connections: Sendable {
         _ body: (Attempt) async throws -> Result
     ) async throws -> Result {
         let deadline: ContinuousClock.Instant = .now + timeout.bounded
-        var (pause, logins, failures): (Duration, Int, Int) = (.milliseconds(10), 0, 0)
+        var pause: Duration = .milliseconds(10)
+        var logins = 0
+        var failures = 0
         var last: ClientError?
         let hasChoice: Bool = pinned == nil && endpoints.hasChoice
         var limit: Duration? = hasChoice ? firstLimit : nil
-        var patience: Duration = Monitor<Endpoint>.patience(within: timeout.bounded)
-        var (successor, hasMoved): (Endpoint?, Bool) = (nil, false)
+        var probeTimeout: Duration = Monitor<Endpoint>.probeTimeout(within: timeout.bounded)
+        var successor: Endpoint?
+        var hasMoved = false
         while true {
             try Task.checkCancellation()
             guard !lifetime.isStopped else { throw Lifetime.stopped }
@@ -122,7 +125,8 @@ package final class Connections: Sendable {
             let attempt = Attempt(
                 at: endpoint, metadata, until: limit.map { min(deadline, .now + $0) } ?? deadline, configuration,
                 monitor: monitor,
-                oversight: hasChoice && kind != .maintenance ? Attempt.Oversight(kind: kind, patience: patience) : nil,
+                monitoring: hasChoice && kind != .maintenance
+                    ? Attempt.Monitoring(kind: kind, probeTimeout: probeTimeout) : nil,
                 isUrgent: isUrgent)
             let verdict: Verdict
             do {
@@ -134,10 +138,12 @@ package final class Connections: Sendable {
             } catch {
                 if let move = error as? Monitor<Endpoint>.Move {
                     // A read that keeps each member from serving must not reach them all in a row.
-                    (successor, hasMoved, patience) = (move.successor, true, patience * 3)
+                    successor = move.successor
+                    hasMoved = true
+                    probeTimeout *= 3
                     if successor === endpoint { continue }
                 }
-                verdict = try judge(error, of: attempt, kind, token)
+                verdict = try classify(error, of: attempt, kind, token)
             }
             // The last attempt may have had no time; the one before it knows why there was no other result.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
@@ -165,10 +171,11 @@ package final class Connections: Sendable {
     }
 
     /// - Throws: the call's error if there must be no further attempt.
-    private func judge(_ error: any Error, of attempt: Attempt, _ kind: CallKind, _ token: Tokens.Token?) throws
+    private func classify(_ error: any Error, of attempt: Attempt, _ kind: CallKind, _ token: Tokens.Token?) throws
         -> Verdict
     {
-        let (stage, endpoint) = (attempt.end(), attempt.endpoint)
+        let stage = attempt.end()
+        let endpoint = attempt.endpoint
         let mayHaveChanged: Bool = kind == .change && (stage == .sent || stage == .delivered)
         func failure(_ error: ClientError, isUnapplied: Bool = false) -> ClientError {
             var error: ClientError = error
@@ -223,7 +230,10 @@ package final class Connections: Sendable {
 
     /// - Returns: nil while authentication is off.
     private func logIn(_ user: String, _ password: String, within timeout: Duration) async throws -> String? {
-        let request = Etcdserverpb_AuthenticateRequest.with { ($0.name, $0.password) = (user, password) }
+        let request = Etcdserverpb_AuthenticateRequest.with {
+            $0.name = user
+            $0.password = password
+        }
         do {
             let response: Etcdserverpb_AuthenticateResponse = try await attempting(
                 .local, within: timeout, at: nil, isAnonymous: true, firstLimit: .seconds(1)

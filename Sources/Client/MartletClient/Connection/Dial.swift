@@ -28,7 +28,8 @@ final class Dial: Sendable {
     private let sink: AsyncStream<Event>.Continuation
 
     init(_ route: Route, disconnected: @escaping @Sendable () -> Void) {
-        (self.route, self.disconnected) = (route, disconnected)
+        self.route = route
+        self.disconnected = disconnected
         (events, sink) = AsyncStream<Event>.makeStream()
     }
 
@@ -59,7 +60,8 @@ final class Dial: Sendable {
 
     private func race(in group: inout DiscardingTaskGroup) async {
         let lastLookup: ContinuousClock.Instant = .now + route.configuration.connectTimeout
-        var (open, untried): ([Link], ArraySlice<String>) = ([], [])
+        var open: [Link] = []
+        var untried: ArraySlice<String> = []
         var failure: (error: any Error, isOfServer: Bool)?
         var timer: Scheduled<Void>?
         defer {
@@ -113,7 +115,8 @@ final class Dial: Sendable {
 
     /// Between IPv4 and IPv6, beginning with the family of the first.
     private static func alternating(_ all: [String]) -> [String] {
-        let (ipv6, ipv4): ([String], [String]) = (all.filter { $0.contains(":") }, all.filter { !$0.contains(":") })
+        let ipv6 = all.filter { $0.contains(":") }
+        let ipv4 = all.filter { !$0.contains(":") }
         let families: [[String]] = all.first == ipv6.first ? [ipv6, ipv4] : [ipv4, ipv6]
         return all.indices.flatMap { place in families.compactMap { $0.dropFirst(place).first } }
     }

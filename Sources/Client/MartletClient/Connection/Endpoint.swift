@@ -43,7 +43,8 @@ final class Endpoint: MonitoredEndpoint {
 
     init(_ name: String, _ configuration: EtcdClient.Configuration, logger: Logger, _ hooks: Hooks) throws {
         let url = try endpointURL(name)
-        (self.name, self.hooks) = (name, hooks)
+        self.name = name
+        self.hooks = hooks
         let isSecure = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
         isLocal =
             url.isUnixSocket || ["localhost", "::1", "::", "0.0.0.0"].contains(url.host) || url.host.hasPrefix("127.")
@@ -103,7 +104,8 @@ final class Endpoint: MonitoredEndpoint {
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool) {
         redial { state in
             let since = state.failingSince ?? start
-            (state.failingSince, state.isSilent) = (since, isSilent)
+            state.failingSince = since
+            state.isSilent = isSilent
             guard let connected = state.dial.link?.connectedSince else { return false }
             return ContinuousClock.now - max(since, connected) >= longestFailure
         }
@@ -116,7 +118,8 @@ final class Endpoint: MonitoredEndpoint {
             guard isDue(&state), !state.isShutDown else { return (former, former) }
             if former.link != nil { state.diallingSince = .now }
             state.dial = Dial(route, disconnected: hooks.disconnected)
-            (state.calls, state.jitter) = (0, .random(in: 0.8...1.2))
+            state.calls = 0
+            state.jitter = .random(in: 0.8...1.2)
             return (former, state.dial)
         }
         if former !== current {

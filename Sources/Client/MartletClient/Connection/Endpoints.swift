@@ -67,7 +67,8 @@ final class Endpoints: Sendable {
 
     /// Warns once, until an endpoint has served again: mirrors and locks keep trying, and throw nothing.
     func warnIfAllFail(after error: ClientError) {
-        let (all, onset): ([Endpoint], ContinuousClock.Instant) = (all, .now - Self.shortestOutage)
+        let all = self.all
+        let onset: ContinuousClock.Instant = .now - Self.shortestOutage
         guard all.allSatisfy({ $0.failingSince.map { $0 <= onset } ?? false }),
             !outage.isReported.exchange(true, ordering: .relaxed)
         else { return }

@@ -27,8 +27,10 @@ package struct FrameFilter {
             guard let (first, flags, stream) = bytes.readMultipleIntegers(as: (UInt32, UInt8, UInt32).self) else {
                 return nil
             }
-            (length, kind) = (Int(first >> 8), Kind(rawValue: UInt8(truncatingIfNeeded: first)))
-            (self.flags, self.stream) = (flags, stream & 0x7FFF_FFFF)
+            length = Int(first >> 8)
+            kind = Kind(rawValue: UInt8(truncatingIfNeeded: first))
+            self.flags = flags
+            self.stream = stream & 0x7FFF_FFFF
         }
 
         var endsStream: Bool { (kind == .data || kind == .headers) && flags & 1 != 0 }

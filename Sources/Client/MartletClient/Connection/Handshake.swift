@@ -51,7 +51,8 @@ extension EtcdClient.TLS {
                 throw ClientError(.configuration, "a path is empty")
             }
             var settings = TLSSettings()
-            (settings.certificateFile, settings.keyFile) = (paths.certificate ?? "", paths.key ?? "")
+            settings.certificateFile = paths.certificate ?? ""
+            settings.keyFile = paths.key ?? ""
             settings.trustedCAFile = paths.authorities ?? ""
             settings.trustsAllServers = unsafeSkipsVerification
             let system = SystemAuthorities(files: .system, environment: ProcessInfo.processInfo.environment)
@@ -87,7 +88,8 @@ extension EtcdClient.TLS {
         /// BoringSSL's own algorithms lack Ed25519, and P-521, which the certificates of etcd's `--auto-tls` have.
         private func context(_ protocols: [String]) throws -> NIOSSLContext {
             var tls = TLSConfiguration.makeClientConfiguration()
-            (tls.minimumTLSVersion, tls.applicationProtocols) = (.tlsv12, protocols)
+            tls.minimumTLSVersion = .tlsv12
+            tls.applicationProtocols = protocols
             tls.curves = [.x25519, .secp256r1, .secp384r1, .secp521r1]
             tls.verifySignatureAlgorithms = [
                 .ecdsaSecp256R1Sha256, .ecdsaSecp384R1Sha384, .ecdsaSecp521R1Sha512, .ed25519, .rsaPssRsaeSha256,

@@ -55,7 +55,8 @@ final class Keepalive: ChannelDuplexHandler {
 
     func handlerRemoved(context: ChannelHandlerContext) {
         timer?.cancel()
-        (needsFlush, self.context) = (false, nil)
+        needsFlush = false
+        self.context = nil
         report(.closed(firstError))
         // grpc-swift's handler and its idle timer retain each other until `channelInactive`. NIO sends that event only
         // after a connect has succeeded, so each refused connection would leak.
@@ -70,7 +71,8 @@ final class Keepalive: ChannelDuplexHandler {
     }
 
     func channelInactive(context: ChannelHandlerContext) {
-        (isClosed, isDraining) = (true, true)
+        isClosed = true
+        isDraining = true
         report(.draining)
         context.fireChannelInactive()
     }
@@ -81,7 +83,8 @@ final class Keepalive: ChannelDuplexHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let (isFirst, lastTaken) = (!filter.hasReceivedFrame, filter.lastTaken)
+        let isFirst = !filter.hasReceivedFrame
+        let lastTaken = filter.lastTaken
         var answers = ByteBuffer()
         let frames = filter.received(Self.unwrapInboundIn(data), answers: &answers)
         if filter.hasReceivedFrame {
@@ -94,7 +97,7 @@ final class Keepalive: ChannelDuplexHandler {
             if filter.isInsideFrame { report(.receiving) }
         }
         waitingAnswerBytes = context.channel.isWritable ? 0 : waitingAnswerBytes + answers.readableBytes
-        if answers.readableBytes > 0, waitingAnswerBytes <= Self.maxWaitingAnswerBytes, !hasStreamsBehindNotice {
+        if answers.readableBytes > 0, waitingAnswerBytes <= Self.maxWaitingAnswerBytes, !hasUnopenedStreamsAfterGoAway {
             context.write(Self.wrapOutboundOut(.byteBuffer(answers)), promise: nil)
             flush(context: context)
         }
@@ -164,7 +167,7 @@ final class Keepalive: ChannelDuplexHandler {
     /// Whether streams that have numbers still wait to be opened, after a GOAWAY. The answer to a ping would overtake
     /// them and make the server name its last stream, and Martlet before 0.5.0 serves those that follow in the
     /// same read.
-    private var hasStreamsBehindNotice: Bool {
+    private var hasUnopenedStreamsAfterGoAway: Bool {
         filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }
 

@@ -35,7 +35,9 @@ final class Link: Sendable {
 
     /// - Parameter disconnected: called when a connection that had worked is lost.
     init(to address: String, _ route: Route, disconnected: @escaping @Sendable () -> Void) {
-        (self.address, self.route, self.disconnected) = (address, route, disconnected)
+        self.address = address
+        self.route = route
+        self.disconnected = disconnected
     }
 
     var isAccepted: Bool { state.withLock { $0.isAccepted } }
@@ -112,7 +114,8 @@ final class Link: Sendable {
             case .draining: state.withLock { $0.connected = nil }
             case .closed(let error):
                 let isRetired: Bool = state.withLock { state in
-                    (state.channel, state.connected) = (nil, nil)
+                    state.channel = nil
+                    state.connected = nil
                     return state.isRetired
                 }
                 if hasWorked, !isRetired { disconnected() }

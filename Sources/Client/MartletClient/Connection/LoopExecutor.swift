@@ -48,7 +48,10 @@ package final class LoopExecutor: TaskExecutor {
         }
     }
 
-    private init(_ loop: any EventLoop) { (self.loop, urgent) = (loop, Urgent(loop)) }
+    private init(_ loop: any EventLoop) {
+        self.loop = loop
+        urgent = Urgent(loop)
+    }
 
     package func enqueue(_ job: consuming ExecutorJob) {
         let job: UnownedJob = UnownedJob(job)
@@ -65,7 +68,10 @@ package final class LoopExecutor: TaskExecutor {
         while true {
             let (job, isOver): (UnownedJob?, Bool) = state.withLock { state in
                 let used: TimeAmount = state.used + (.now() - start)
-                if state.jobs.isEmpty { (state.isScheduled, state.used) = (false, used) }
+                if state.jobs.isEmpty {
+                    state.isScheduled = false
+                    state.used = used
+                }
                 guard !state.jobs.isEmpty, used >= Self.slice else { return (state.jobs.popFirst(), false) }
                 state.used = .zero
                 return (nil, true)

@@ -24,7 +24,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         let endpoint: Endpoint
         let kind: CallKind
         /// How long it waits before the probe, and then for the probe.
-        let patience: Duration
+        let probeTimeout: Duration
         /// Nil for a stream that expects no response now.
         var since: Instant?
         /// The cluster's term when the call began, or the first one that the client has learnt since; 0 until then.
@@ -77,9 +77,9 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     }
 
     private static var tick: Duration { .milliseconds(50) }
-    private static var longestPatience: Duration { .milliseconds(500) }
+    private static var maxProbeTimeout: Duration { .milliseconds(500) }
     /// A stream that has to move interrupts all its watches.
-    private static var patienceOfIdleStreams: Duration { .seconds(2) }
+    private static var idleStreamProbeTimeout: Duration { .seconds(2) }
 
     /// For a suspect endpoint. It grows, because each probe of a member that was retired costs a lookup.
     private static func probeInterval(of endpoint: Endpoint) -> Duration {
@@ -96,7 +96,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     }
 
     /// Leaves a call that has to move more than half of its time.
-    static func patience(within timeout: Duration) -> Duration { max(tick, min(timeout / 6, longestPatience)) }
+    static func probeTimeout(within timeout: Duration) -> Duration { max(tick, min(timeout / 6, maxProbeTimeout)) }
 
     /// - Parameter sendProbe: begins a probe, whose answer goes to `record`.
     package func start(sendProbe: @escaping @Sendable (Endpoint) -> Void) { change { $0.sendProbe = sendProbe } }
@@ -117,7 +117,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         let now: Instant = clock.now
         change { state in
             let call: Call = Call(
-                endpoint: endpoint, kind: kind, patience: patience, since: now, term: state.term, leave: leave)
+                endpoint: endpoint, kind: kind, probeTimeout: patience, since: now, term: state.term, leave: leave)
             state.calls[attempt] = call
         }
     }
@@ -206,27 +206,29 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
 
     private func examine(_ endpoint: Endpoint, beside others: [Endpoint], _ state: inout State, _ review: inout Review)
     {
-        let (now, own): (Instant, Probes) = (review.now, state[endpoint])
+        let now = review.now
+        let own = state[endpoint]
         let silence: Duration = own.open.map { now - $0 } ?? .zero
         let overdue: [ObjectIdentifier: Call] = state.calls.filter { _, call in
             call.endpoint === endpoint
-                && call.since.map { now - $0 >= call.patience } ?? (silence >= Self.patienceOfIdleStreams)
+                && call.since.map { now - $0 >= call.probeTimeout } ?? (silence >= Self.idleStreamProbeTimeout)
         }
-        let isAbandoned: Bool = own.abandoned.map { now - $0 >= Self.longestPatience } ?? false
+        let isAbandoned: Bool = own.abandoned.map { now - $0 >= Self.maxProbeTimeout } ?? false
         guard isAbandoned || !overdue.isEmpty else { return }
-        let patience: Duration = overdue.values.reduce(Self.longestPatience) { min($0, $1.patience) }
+        let probeTimeout: Duration = overdue.values.reduce(Self.maxProbeTimeout) { min($0, $1.probeTimeout) }
         // On a slow link the answer to a probe would wait behind the response that is arriving.
-        guard !endpoint.isReceiving(within: patience * 3) else { return }
-        probe(endpoint, after: patience, &state, &review)
+        guard !endpoint.isReceiving(within: probeTimeout * 3) else { return }
+        probe(endpoint, after: probeTimeout, &state, &review)
 
-        let isSilent: Bool = silence >= patience
+        let isSilent: Bool = silence >= probeTimeout
         var trouble: Instant? = isSilent ? own.open : nil
         if !isSilent, let last = own.last, overdue.values.contains(where: { $0.since ?? now < last.ended }) {
             if case .serves = last.answer {} else { trouble = last.ended }
         }
-        var (serving, running): (Endpoint?, Endpoint?)
+        var serving: Endpoint?
+        var running: Endpoint?
         for other in others where trouble != nil {
-            probe(other, after: patience, &state, &review)
+            probe(other, after: probeTimeout, &state, &review)
             guard let trouble, let last = state[other].last, last.sent >= trouble,
                 !isSilent || silence >= (last.ended - last.sent) * 3
             else { continue }

@@ -26,7 +26,9 @@ struct Route: Sendable {
         guard ClientBootstrap(validatingGroup: loop) != nil else {
             throw ClientError(.configuration, "the event loops must be those of a MultiThreadedEventLoopGroup")
         }
-        (self.url, self.configuration, executor) = (url, configuration, LoopExecutor.of(loop))
+        self.url = url
+        self.configuration = configuration
+        executor = LoopExecutor.of(loop)
         let tls = configuration.tls ?? EtcdClient.TLS()
         handshake = isSecure ? try tls.handshake(offering: ["h2"], logger: logger) : nil
         #if os(Linux)

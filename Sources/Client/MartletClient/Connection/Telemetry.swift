@@ -37,7 +37,10 @@ final class Telemetry: Sendable {
     func observing<Result>(_ method: String, _ call: () async throws -> Result) async throws -> Result {
         let start = ContinuousClock.now
         let span = tracer?.startSpan("etcdserverpb.\(method)", ofKind: .client)
-        span?.updateAttributes { ($0["rpc.system"], $0["db.system.name"]) = ("grpc", "etcd") }
+        span?.updateAttributes {
+            $0["rpc.system"] = "grpc"
+            $0["db.system.name"] = "etcd"
+        }
         var outcome = "ok"
         defer {
             span?.end()

@@ -15,7 +15,9 @@ public struct Lease: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(id: LeaseID, timeToLive: Duration, revision: Int64 = 1) {
-        (self.id, self.timeToLive, self.revision) = (id, timeToLive, revision)
+        self.id = id
+        self.timeToLive = timeToLive
+        self.revision = revision
     }
 }
 
@@ -30,7 +32,9 @@ public struct LeaseStatus: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(remaining: Duration, timeToLive: Duration, keys: [ByteString] = []) {
-        (self.remaining, self.timeToLive, self.keys) = (remaining, timeToLive, keys)
+        self.remaining = remaining
+        self.timeToLive = timeToLive
+        self.keys = keys
     }
 }
 
@@ -56,7 +60,10 @@ extension EtcdClient {
 
     /// The time that a lease has left; nil if it has ended.
     public func status(of lease: LeaseID, withKeys: Bool = false) async throws -> LeaseStatus? {
-        let request = Etcdserverpb_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (lease.rawValue, withKeys) }
+        let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
+            $0.id = lease.rawValue
+            $0.keys = withKeys
+        }
         let response: Etcdserverpb_LeaseTimeToLiveResponse = try await call(
             "Lease/LeaseTimeToLive", request, as: .repeatable)
         guard response.ttl >= 0 else { return nil }
@@ -138,7 +145,7 @@ extension EtcdClient {
         do {
             try await connections.telemetry.observing(Attempt.renewal) {
                 try await connections.attempting(
-                    .repeatable, within: batch.limit, at: pinned, firstLimit: batch.tenures.map(\.patience).max(),
+                    .repeatable, within: batch.limit, at: pinned, firstLimit: batch.tenures.map(\.attemptTimeout).max(),
                     isUrgent: true
                 ) { attempt in
                     do { try await renew(batch, in: attempt) } catch let status as RPCError {

@@ -14,7 +14,9 @@ public struct Ownership: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(key: ByteString, lease: Lease, fencingRevision: Int64) {
-        (self.key, self.lease, self.fencingRevision) = (key, lease, fencingRevision)
+        self.key = key
+        self.lease = lease
+        self.fencingRevision = fencingRevision
     }
 
     /// Makes a ``Transaction`` fail if it is no longer held, in whichever namespace that is committed.
@@ -60,7 +62,7 @@ extension EtcdClient {
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
-        try await inTurn(Queue(own: name + "/read/", rivals: name + "/write/"), timeToLive: timeToLive, body)
+        try await inTurn(Queue(own: name + "/read/", blockers: name + "/write/"), timeToLive: timeToLive, body)
     }
 
     /// Holds a lock against all readers and writers. All of `withLock` holds.
@@ -68,7 +70,7 @@ extension EtcdClient {
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
-        try await inTurn(Queue(own: name + "/write/", rivals: name + "/"), timeToLive: timeToLive, body)
+        try await inTurn(Queue(own: name + "/write/", blockers: name + "/"), timeToLive: timeToLive, body)
     }
 
     /// A lock for up to `permits` holders at a time; all must name the same number. All of `withLock` holds.

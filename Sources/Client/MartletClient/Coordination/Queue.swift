@@ -7,7 +7,7 @@ struct Queue: Sendable {
     /// The prefix of its own key, which ends with its lease.
     let own: ByteString
     /// The prefix of the keys that it waits for.
-    let rivals: ByteString
+    let blockers: ByteString
     /// It has its turn when fewer of those are older.
     var permits: Int = 1
     var value: ByteString = ""
@@ -15,7 +15,7 @@ struct Queue: Sendable {
 
 extension Queue {
     init(_ name: ByteString, permits: Int = 1, value: ByteString = "") {
-        self.init(own: name + "/", rivals: name + "/", permits: permits, value: value)
+        self.init(own: name + "/", blockers: name + "/", permits: permits, value: value)
     }
 }
 
@@ -29,7 +29,7 @@ extension EtcdClient {
                 if keys.count == 1 {
                     try await awaitDeletion(of: keys[0], after: point)
                 } else {
-                    try await awaitDeletion(ofOneOf: keys, under: queue.rivals, after: point)
+                    try await awaitDeletion(ofOneOf: keys, under: queue.blockers, after: point)
                 }
             }
             // The lease or the key may have been lost just as the turn came.
@@ -46,7 +46,7 @@ extension EtcdClient {
             let key = queue.own + "\(lease.id)"
             let entry = Transaction().when(.isMissing(key)).then(.put(key, queue.value, lease: lease.id))
                 .otherwise(.get(.key(key)))
-            let entered = try await persisting { try await commit(entry, as: .idempotent) }
+            let entered = try await retrying { try await commit(entry, as: .idempotent) }
             let created = entered.entries.first?.first?.createRevision ?? entered.revision
             return try await Race().run {
                 var own = Ownership(key: key, lease: lease, fencingRevision: created)
@@ -56,7 +56,7 @@ extension EtcdClient {
                 var revision = entered.revision
                 while true {
                     try await awaitDeletion(of: key, after: .init(revision: revision))
-                    let now = try await persisting { try await page(.key(key), limit: 1) }
+                    let now = try await retrying { try await page(.key(key), limit: 1) }
                     guard now.entries.first?.createRevision == created else { throw Self.lost(key) }
                     revision = now.revision
                 }
@@ -70,19 +70,22 @@ extension EtcdClient {
     ///
     /// Without a transaction, which etcd 3.5 refuses at its quota even if it only reads.
     func ahead(of own: Ownership, in queue: Queue) async throws -> (keys: [ByteString], at: WatchTable.Point) {
-        var request = rangeRequest(.prefix(queue.rivals))
-        (request.maxCreateRevision, request.sortTarget, request.sortOrder) = (own.fencingRevision, .create, .descend)
-        (request.limit, request.keysOnly) = (Int64(min(queue.permits, 1 << 30)) + 1, true)
-        let response: Etcdserverpb_RangeResponse = try await persisting {
+        var request = rangeRequest(.prefix(queue.blockers))
+        request.maxCreateRevision = own.fencingRevision
+        request.sortTarget = .create
+        request.sortOrder = .descend
+        request.limit = Int64(min(queue.permits, 1 << 30)) + 1
+        request.keysOnly = true
+        let response: Etcdserverpb_RangeResponse = try await retrying {
             try await call("KV/Range", request, as: .repeatable)
         }
         let found = response.kvs.map { KeyValue($0, in: namespace) }
         // A reader is not among its rivals.
-        let isRival = queue.own.data.starts(with: queue.rivals.data)
-        let entry = isRival ? found.first : try await persisting { try await get(own.key) }
+        let isBlocker = queue.own.data.starts(with: queue.blockers.data)
+        let entry = isBlocker ? found.first : try await retrying { try await get(own.key) }
         guard entry?.key == own.key, entry?.createRevision == own.fencingRevision else { throw Self.lost(own.key) }
         return (
-            found.dropFirst(isRival ? 1 : 0).prefix(queue.permits).map(\.key),
+            found.dropFirst(isBlocker ? 1 : 0).prefix(queue.permits).map(\.key),
             WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
         )
     }
@@ -102,7 +105,7 @@ extension EtcdClient {
     }
 
     /// Outlasts a time without a leader; the lease limits it.
-    private func persisting<Result>(_ call: () async throws -> Result) async throws -> Result {
+    private func retrying<Result>(_ call: () async throws -> Result) async throws -> Result {
         while true {
             do { return try await call() } catch let error as ClientError where error.isPassing {
                 try await Task.sleep(for: .milliseconds(20))

@@ -20,7 +20,11 @@ package final class Renewals: Sendable {
             _ tenure: Tenure, race: Race, timeout: Duration, pinned: ObjectIdentifier?,
             send: @escaping @Sendable (Batch) -> Void
         ) {
-            (self.tenure, self.race, self.timeout, self.pinned, self.send) = (tenure, race, timeout, pinned, send)
+            self.tenure = tenure
+            self.race = race
+            self.timeout = timeout
+            self.pinned = pinned
+            self.send = send
         }
     }
 

@@ -33,13 +33,20 @@ package final class Tenure: Sendable {
     var nextRenewal: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive / 4 } }
     var end: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive * 0.9 } }
     /// What one member gets for a renewal: little, so that one that hangs leaves time for another.
-    var patience: Duration { min(max(lease.timeToLive / 5, state.withLock { $0.took * 1.5 }), lease.timeToLive * 0.4) }
+    var attemptTimeout: Duration {
+        min(max(lease.timeToLive / 5, state.withLock { $0.took * 1.5 }), lease.timeToLive * 0.4)
+    }
     private var loss: ClientError { ClientError(.lost, "lease \(lease.id) could not be renewed in time" + cause) }
     private var cause: String { state.withLock { $0.failure }.map { "; last error: \($0.error)" } ?? "" }
 
     func wasRenewed(asOf sent: ContinuousClock.Instant) {
         let took: Duration = clock.now - sent
-        state.withLock { ($0.renewed, $0.took, $0.hasBeenRenewed, $0.failure) = (sent, took, true, nil) }
+        state.withLock {
+            $0.renewed = sent
+            $0.took = took
+            $0.hasBeenRenewed = true
+            $0.failure = nil
+        }
         decided.open()
     }
 

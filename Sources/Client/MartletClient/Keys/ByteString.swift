@@ -71,7 +71,7 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
 
     /// The keys that begin with a prefix.
     public static func prefix(_ prefix: ByteString) -> KeyRange {
-        KeyRange(prefix, behind(prefix).map(End.before) ?? .open)
+        KeyRange(prefix, prefixEnd(prefix).map(End.before) ?? .open)
     }
 
     /// A key and all behind it.
@@ -82,11 +82,12 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
 
     /// As requests have it: an empty end is one key, and a zero byte is no end.
     package func bounds(in namespace: ByteString = "") -> (key: Data, end: Data) {
-        let (key, zero): (Data, Data) = ((namespace + start).data, Data([0]))
+        let key = (namespace + start).data
+        let zero = Data([0])
         let first: Data = key.isEmpty ? zero : key
         switch end {
         case .single: return (key, Data())
-        case .open: return (first, Self.behind(namespace)?.data ?? zero)
+        case .open: return (first, Self.prefixEnd(namespace)?.data ?? zero)
         case .before(let end):
             // An empty range must not be spelled like one of the other two.
             let last: Data = (namespace + end).data
@@ -108,7 +109,7 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
     }
 
     /// The first key behind all that have a prefix; nil if there is none.
-    private static func behind(_ prefix: ByteString) -> ByteString? {
+    private static func prefixEnd(_ prefix: ByteString) -> ByteString? {
         guard let last = prefix.data.lastIndex(where: { $0 < 0xFF }) else { return nil }
         return ByteString(bytes: prefix.data[..<last] + [prefix.data[last] + 1])
     }

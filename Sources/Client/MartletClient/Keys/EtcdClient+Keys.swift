@@ -60,7 +60,9 @@ extension EtcdClient {
         _ keys: KeyRange, limit: Int, at revision: Int64? = nil, consistency: Consistency = .linearizable
     ) async throws -> Page {
         var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
-        (request.limit, request.countOnly, request.revision) = (Int64(limit), limit <= 0, revision ?? 0)
+        request.limit = Int64(limit)
+        request.countOnly = limit <= 0
+        request.revision = revision ?? 0
         request.serializable = consistency == .serializable
         let response: Etcdserverpb_RangeResponse = try await call(
             "KV/Range", request, as: request.serializable ? .local : .repeatable)
@@ -75,12 +77,15 @@ extension EtcdClient {
             isFinite: true,
             pulling: {
                 var request: Etcdserverpb_RangeRequest = rangeRequest(keys)
-                (request.limit, request.revision) = (Int64(max(pageSize, 1)), revision ?? 0)
-                var (rest, hasMore): (ArraySlice<Mvccpb_KeyValue>, Bool) = ([], true)
+                request.limit = Int64(max(pageSize, 1))
+                request.revision = revision ?? 0
+                var rest: ArraySlice<Mvccpb_KeyValue> = []
+                var hasMore = true
                 return {
                     if rest.isEmpty, hasMore {
                         let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
-                        (rest, hasMore) = (response.kvs[...], response.more)
+                        rest = response.kvs[...]
+                        hasMore = response.more
                         if request.revision <= 0 { request.revision = response.header.revision }
                         if let last = rest.last { request.key = last.key + [0] }
                     }
@@ -146,7 +151,11 @@ extension EtcdClient {
     }
 
     func putRequest(_ key: ByteString, _ value: ByteString, _ lease: LeaseID?) -> Etcdserverpb_PutRequest {
-        .with { ($0.key, $0.value, $0.lease) = ((namespace + key).data, value.data, lease?.rawValue ?? 0) }
+        .with {
+            $0.key = (namespace + key).data
+            $0.value = value.data
+            $0.lease = lease?.rawValue ?? 0
+        }
     }
 
     func deleteRequest(_ keys: KeyRange) -> Etcdserverpb_DeleteRangeRequest {

@@ -32,14 +32,20 @@ public struct KeyValue: Sendable, Hashable {
         key: ByteString, value: ByteString, createRevision: Int64 = 1, modRevision: Int64 = 1, version: Int64 = 1,
         lease: LeaseID? = nil
     ) {
-        (self.key, self.value, self.lease) = (key, value, lease)
-        (self.createRevision, self.modRevision, self.version) = (createRevision, modRevision, version)
+        self.key = key
+        self.value = value
+        self.lease = lease
+        self.createRevision = createRevision
+        self.modRevision = modRevision
+        self.version = version
     }
 
     init(_ stored: Mvccpb_KeyValue, in namespace: ByteString) {
         key = ByteString(bytes: namespace.data.isEmpty ? stored.key : .init(stored.key.dropFirst(namespace.data.count)))
         value = ByteString(bytes: stored.value)
-        (createRevision, modRevision, version) = (stored.createRevision, stored.modRevision, stored.version)
+        createRevision = stored.createRevision
+        modRevision = stored.modRevision
+        version = stored.version
         lease = stored.lease == 0 ? nil : LeaseID(rawValue: stored.lease)
     }
 }
@@ -55,7 +61,9 @@ public struct Page: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(entries: [KeyValue], revision: Int64, count: Int? = nil) {
-        (self.entries, self.revision, self.count) = (entries, revision, count ?? entries.count)
+        self.entries = entries
+        self.revision = revision
+        self.count = count ?? entries.count
     }
 
     init(_ response: Etcdserverpb_RangeResponse, at revision: Int64?, in namespace: ByteString) {

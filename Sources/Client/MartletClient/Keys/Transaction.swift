@@ -26,7 +26,8 @@ public struct Condition: Sendable, Hashable {
         _ operand: Etcdserverpb_Compare.OneOf_TargetUnion
     ) {
         self.key = key
-        (compare.target, compare.targetUnion) = (target, operand)
+        compare.target = target
+        compare.targetUnion = operand
         compare.result =
             switch relation {
             case .equal: .equal
@@ -131,7 +132,9 @@ public struct TransactionResult: Sendable, Hashable {
 
     /// A value for tests of a program.
     public init(succeeded: Bool, revision: Int64, entries: [[KeyValue]] = []) {
-        (self.succeeded, self.revision, self.entries) = (succeeded, revision, entries)
+        self.succeeded = succeeded
+        self.revision = revision
+        self.entries = entries
     }
 }
 

@@ -11,7 +11,8 @@ public struct MirrorState: Sendable, Equatable {
     /// A value for tests of a program.
     public init(_ entries: [KeyValue] = [], revision: Int64, lostContact: ClientError? = nil) {
         for entry in entries { self.entries[entry.key] = entry }
-        (self.revision, self.lostContact) = (revision, lostContact)
+        self.revision = revision
+        self.lostContact = lostContact
     }
 }
 
@@ -48,7 +49,8 @@ private struct RangeMirror {
             do {
                 if try await step() { return state }
             } catch let error as ClientError where error.code == .compacted {
-                (reader, unconfirmed) = (nil, nil)
+                reader = nil
+                unconfirmed = nil
                 try await Task.sleep(for: .milliseconds(50))
             } catch let error as ClientError where error.isPassing {
                 if lose(error) { return state }
@@ -102,8 +104,12 @@ private struct RangeMirror {
 
     private mutating func apply(_ event: WatchEvent) {
         switch event {
-        case .put(let entry): (state.entries[entry.key], state.revision) = (entry, entry.modRevision)
-        case .delete(let key, let revision): (state.entries[key], state.revision) = (nil, revision)
+        case .put(let entry):
+            state.entries[entry.key] = entry
+            state.revision = entry.modRevision
+        case .delete(let key, let revision):
+            state.entries[key] = nil
+            state.revision = revision
         }
     }
 }

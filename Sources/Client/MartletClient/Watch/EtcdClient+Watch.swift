@@ -18,7 +18,10 @@ public struct KeyChange: Sendable, Hashable {
     public let previous: KeyValue?
 
     /// A value for tests of a program.
-    public init(_ event: WatchEvent, previous: KeyValue? = nil) { (self.event, self.previous) = (event, previous) }
+    public init(_ event: WatchEvent, previous: KeyValue? = nil) {
+        self.event = event
+        self.previous = previous
+    }
 }
 
 /// What ``EtcdClient/updates(of:from:withPreviousValues:)`` reports.
@@ -95,7 +98,8 @@ extension EtcdClient {
     {
         var create = Etcdserverpb_WatchCreateRequest()
         (create.key, create.rangeEnd) = keys.bounds(in: namespace)
-        (create.startRevision, create.prevKv) = (revision, withPreviousValues)
+        create.startRevision = revision
+        create.prevKv = withPreviousValues
         create.filters = onlyDeletions ? [.noput] : []
         // They keep a quiet watch ahead of compactions.
         create.progressNotify = true
@@ -128,7 +132,8 @@ extension EtcdClient {
         // etcd up to 3.5.7 answers a request for progress while it searches old events, but creates no watch meanwhile.
         // So the next request is sent behind the creation of one.
         var barrier: Etcdserverpb_WatchCreateRequest = create
-        (barrier.startRevision, barrier.filters) = (0, [.noput, .nodelete])
+        barrier.startRevision = 0
+        barrier.filters = [.noput, .nodelete]
         let held: Mutex<Subscription?> = Mutex(nil)
         try await subscription.forEach { [barrier] response in
             if response.watchID == -1 { held.withLock { $0 = own.subscribe(barrier) } }

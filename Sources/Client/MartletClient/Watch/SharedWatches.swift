@@ -161,7 +161,8 @@ final class SharedWatches: Sendable {
 
     /// A member whose disk hangs may answer pings and know a leader, and send no more events.
     private func check(_ stream: StreamID, of opening: Attempt, reading key: ByteString) async throws {
-        let (settings, endpoint) = (connections.configuration, opening.endpoint)
+        let settings = connections.configuration
+        let endpoint = opening.endpoint
         guard let interval = settings.keepaliveInterval?.bounded else { return try await Latch().wait() }
         var due = ContinuousClock.now
         while true {

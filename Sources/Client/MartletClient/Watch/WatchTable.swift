@@ -38,7 +38,10 @@ package struct WatchTable {
         var cluster: UInt64
         var revision: Int64
 
-        package init(cluster: UInt64 = 0, revision: Int64 = 0) { (self.cluster, self.revision) = (cluster, revision) }
+        package init(cluster: UInt64 = 0, revision: Int64 = 0) {
+            self.cluster = cluster
+            self.revision = revision
+        }
 
         /// Whether a linearizable read that has found this is of another history than a point seen before it began.
         func contradicts(_ earlier: Point) -> Bool {
@@ -73,7 +76,10 @@ package struct WatchTable {
         /// It has had all changes up to this revision.
         mutating func advance(to reached: Int64, before nextStream: StreamID) {
             create.startRevision = max(create.startRevision, reached + 1)
-            if reached > seen.revision { (seen.revision, seenBefore) = (reached, nextStream) }
+            if reached > seen.revision {
+                seen.revision = reached
+                seenBefore = nextStream
+            }
         }
     }
 
@@ -187,8 +193,8 @@ package struct WatchTable {
 
     /// Its watches go on elsewhere.
     package mutating func broke(_ stream: StreamID, _ error: ClientError) {
-        for id in dissolve(stream) {
-            if watches[id]?.hasContact == true { tell(id, .lostContact(error)) }
+        for id in closeStream(stream) {
+            if watches[id]?.hasContact == true { notify(id, .lostContact(error)) }
             watches[id]?.hasContact = false
             place(id)
         }
@@ -196,7 +202,7 @@ package struct WatchTable {
 
     /// Another stream would fare no better.
     package mutating func failed(_ stream: StreamID, _ error: ClientError) {
-        for id in dissolve(stream) { end(id, error) }
+        for id in closeStream(stream) { end(id, error) }
     }
 
     /// Called at intervals: whether the member leaves a request to create a watch unanswered.
@@ -236,7 +242,8 @@ package struct WatchTable {
             var response = response
             change(id) { watch in
                 if !watch.fragments.isEmpty {
-                    (response.events, watch.fragments) = (watch.fragments + response.events, [])
+                    response.events = watch.fragments + response.events
+                    watch.fragments = []
                 }
             }
             let revision = max(response.events.last?.kv.modRevision ?? 0, reached(by: stream).revision)
@@ -252,7 +259,8 @@ package struct WatchTable {
     private mutating func progressed(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) {
         streams[stream]?.progress.answers += 1
         guard let (progress, ids) = streams[stream].map({ ($0.progress, $0.created.values) }) else { return }
-        let (reached, nextStream): (Int64, StreamID) = (response.header.revision, nextStream)
+        let reached = response.header.revision
+        let nextStream = self.nextStream
         for id in ids where progress.isExact {
             change(id) { watch in
                 // In etcd the confirmation of a watch can overtake an answer from before its creation.
@@ -272,18 +280,23 @@ package struct WatchTable {
         if response.watchID == 0 { streams[stream]?.progress.isUnsupported = true }
         guard let watch = watches[id], watch.stream == stream else { return cancel(response.watchID, on: stream) }
         streams[stream]?.created[response.watchID] = id
-        if watch.wasCreated || !watch.hasContact { tell(id, .resumed(after: max(watch.create.startRevision - 1, 0))) }
-        let (reached, nextStream) = (reached(by: stream), nextStream)
+        if watch.wasCreated || !watch.hasContact { notify(id, .resumed(after: max(watch.create.startRevision - 1, 0))) }
+        let reached = self.reached(by: stream)
+        let nextStream = self.nextStream
         let progressRequests: Int = streams[stream]?.progress.requests ?? 0
         change(id) { watch in
             watch.fragments = []
             watch.creation = (response.header.revision, progressRequests)
             if reached.revision > watch.seen.revision {
-                (watch.seen.revision, watch.seenBefore) = (reached.revision, nextStream)
+                watch.seen.revision = reached.revision
+                watch.seenBefore = nextStream
             }
             if watch.create.startRevision == 0 { watch.create.startRevision = response.header.revision + 1 }
             if watch.seen.cluster == 0 { watch.seen.cluster = reached.cluster }
-            (watch.number, watch.wasCreated, watch.hasContact, watch.staleTokens) = (response.watchID, true, true, 0)
+            watch.number = response.watchID
+            watch.wasCreated = true
+            watch.hasContact = true
+            watch.staleTokens = 0
         }
     }
 
@@ -292,8 +305,8 @@ package struct WatchTable {
         // etcd 3.5.1 calls a stale token a lack of permission.
         let isStale = verdict.remedy == .newToken || verdict.error.code == .permissionDenied && watch.joinedLate
         // A user whom a certificate names needs no log-in to get the current auth revision.
-        let mayPass: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
-        guard mayPass, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
+        let mayRetry: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
+        guard mayRetry, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
         // A new stream's token has just passed a read, so only a further change of users or roles can make it old.
         if !(canLogIn && verdict.error.isOldAuthRevision) { watches[id]?.staleTokens += 1 }
         if current == stream { current = nil }
@@ -307,14 +320,15 @@ package struct WatchTable {
 
     private mutating func advance(_ id: WatchID, by response: Etcdserverpb_WatchResponse) {
         if response.compactRevision != 0 {
-            tell(id, .response(response))
+            notify(id, .response(response))
             return end(id, ClientError(.compacted, "etcdserver: mvcc: required revision has been compacted"))
         }
         if response.canceled {
             return end(id, Self.verdict(response).error)
         }
         guard let next = watches[id]?.create.startRevision else { return }
-        var (response, reached) = (response, response.header.revision)
+        var response = response
+        var reached = response.header.revision
         if let first = response.events.first {
             // An old member that is behind may begin before the revision that it was asked for.
             if first.kv.modRevision < next { response.events.removeAll { $0.kv.modRevision < next } }
@@ -335,11 +349,11 @@ package struct WatchTable {
     private mutating func deliver(_ response: Etcdserverpb_WatchResponse, to id: WatchID) {
         // A reader that keeps up is not paused for one large response.
         let isFull = watches[id].map { $0.bytes >= Self.maxWaitingBytes } ?? false
-        tell(id, .response(response))
+        notify(id, .response(response))
         if isFull { detach(id) }
     }
 
-    private mutating func tell(_ id: WatchID, _ notice: WatchNotice) {
+    private mutating func notify(_ id: WatchID, _ notice: WatchNotice) {
         change(id) { watch in
             watch.notices.append(notice)
             watch.bytes += Self.size(of: notice)
@@ -365,14 +379,21 @@ package struct WatchTable {
         guard let key = watches[id]?.create.key else { return }
         let stream = current ?? nextStream
         if current == nil {
-            (streams[stream], current, nextStream) = (Stream(), stream, stream + 1)
+            streams[stream] = Stream()
+            current = stream
+            nextStream = stream + 1
             actions.append(.open(stream, key: ByteString(bytes: key.isEmpty ? [0] : Array(key))))
         }
         streams[stream]?.members.insert(id)
         streams[stream]?.queue.append(id)
         let isOpen = streams[stream]?.start != nil
-        change(id) { ($0.stream, $0.joinedLate) = (stream, isOpen) }
-        if streams.count > Self.maxStreams, let oldest = streams.keys.min() { for id in dissolve(oldest) { place(id) } }
+        change(id) {
+            $0.stream = stream
+            $0.joinedLate = isOpen
+        }
+        if streams.count > Self.maxStreams, let oldest = streams.keys.min() {
+            for id in closeStream(oldest) { place(id) }
+        }
         sendNext(on: stream)
     }
 
@@ -381,7 +402,7 @@ package struct WatchTable {
         streams[stream]?.members.remove(id)
         let number = watches[id]?.number.take()
         if streams[stream]?.members.isEmpty == true {
-            _ = dissolve(stream)
+            _ = closeStream(stream)
         } else if let number {
             streams[stream]?.created[number] = nil
             cancel(number, on: stream)
@@ -389,11 +410,16 @@ package struct WatchTable {
     }
 
     /// - Returns: the watches that it had, oldest first.
-    private mutating func dissolve(_ stream: StreamID) -> [WatchID] {
+    private mutating func closeStream(_ stream: StreamID) -> [WatchID] {
         guard let members = streams.removeValue(forKey: stream)?.members.sorted() else { return [] }
         if current == stream { current = nil }
         actions.append(.close(stream))
-        for id in members { change(id) { ($0.stream, $0.number) = (nil, nil) } }
+        for id in members {
+            change(id) {
+                $0.stream = nil
+                $0.number = nil
+            }
+        }
         return members
     }
 

@@ -72,7 +72,8 @@ private func report(_ load: Load) async throws {
     let result = try await load.run()
     print("\(result.requests) requests in \(result.seconds.rounded(toPlaces: 2)) s,", terminator: " ")
     print("\(Int(Double(result.requests) / result.seconds)) requests/s;", terminator: " ")
-    let (median, tail) = (result.latencies.microseconds(at: 0.5), result.latencies.microseconds(at: 0.99))
+    let median = result.latencies.microseconds(at: 0.5)
+    let tail = result.latencies.microseconds(at: 0.99)
     print("latency: median \(median) µs, 99 % \(tail) µs, longest \(result.latencies.longest) µs")
 }
 

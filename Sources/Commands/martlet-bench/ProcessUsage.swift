@@ -18,7 +18,8 @@ struct ProcessUsage: Sendable {
     /// - Returns: nil when there is no such process.
     init?(of process: Int?) {
         let directory = "/proc/" + (process.map(String.init) ?? "self")
-        var (clock, time): (clockid_t, timespec) = (0, timespec())
+        var clock: clockid_t = 0
+        var time = timespec()
         guard process.map({ 0 < $0 && $0 <= pid_t.max }) ?? true, clock_getcpuclockid(pid_t(process ?? 0), &clock) == 0,
             clock_gettime(clock, &time) == 0, let status = Self.text(directory + "/status")
         else { return nil }
@@ -28,7 +29,8 @@ struct ProcessUsage: Sendable {
             let line: Substring? = status.split(separator: "\n").first { $0.hasPrefix(name) }
             return line?.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0
         }
-        (anonymousBytes, peakBytes) = (number("RssAnon:", in: status) << 10, number("VmHWM:", in: status) << 10)
+        anonymousBytes = number("RssAnon:", in: status) << 10
+        peakBytes = number("VmHWM:", in: status) << 10
         wakeUps = ((try? LinuxDisk().list(directory + "/task")) ?? []).reduce(0) { sum, thread in
             sum + number("voluntary_ctxt_switches:", in: Self.text("\(directory)/task/\(thread)/status") ?? "")
         }

@@ -36,7 +36,8 @@ extension MartletBench {
                 secure: try server.secure(), limit: .seconds(Int64(limit)), loop: group.next())
             for round in 1...rounds {
                 let waits = try await crowd.connect(clients).map { Double($0.nanoseconds) / 1e6 }.sorted()
-                let (median, tail) = (waits[waits.count / 2], waits[waits.count * 99 / 100])
+                let median = waits[waits.count / 2]
+                let tail = waits[waits.count * 99 / 100]
                 print(
                     "round \(round): \(clients) clients answered after \(Int(waits[waits.count - 1].rounded())) ms;",
                     "median \(Int(median.rounded())) ms, 99 % \(Int(tail.rounded())) ms")
@@ -118,8 +119,11 @@ private final class FirstCall: ChannelInboundHandler {
     }()
 
     // RFC 9113 section 6.
-    private static let (data, headers, settings) = (UInt8(0), UInt8(1), UInt8(4))
-    private static let (endStream, endHeaders) = (UInt8(1), UInt8(4))
+    private static let data = UInt8(0)
+    private static let headers = UInt8(1)
+    private static let settings = UInt8(4)
+    private static let endStream = UInt8(1)
+    private static let endHeaders = UInt8(4)
     private static let frameHeaderBytes = 9
 
     private static func append(

@@ -12,7 +12,7 @@ final class WatchRun {
     }
 
     /// The run fails after this time without an event.
-    private static let patience = TimeAmount.seconds(20)
+    private static let eventTimeout = TimeAmount.seconds(20)
 
     private let options: WatchOptions
     private let watching: ArraySlice<GRPCClientConnection>
@@ -158,9 +158,9 @@ final class WatchRun {
     }
 
     private func watchForStandstill() {
-        loop.assumeIsolated().scheduleTask(in: Self.patience) {
+        loop.assumeIsolated().scheduleTask(in: Self.eventTimeout) {
             guard self.oldest < self.options.count else { return }
-            if NIODeadline.now() - self.lastEvent > Self.patience {
+            if NIODeadline.now() - self.lastEvent > Self.eventTimeout {
                 return self.fail("put \(self.oldest) has not reached \(self.puts[self.oldest].missing) of its watches")
             }
             self.watchForStandstill()

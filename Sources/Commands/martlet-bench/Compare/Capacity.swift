@@ -64,7 +64,8 @@ struct Capacity: Sendable {
                 if tooMany < best.nodes * (Self.precision + 0.001) { break }
                 nodes = sqrt(best.nodes * tooMany)
             } else {
-                (nodes, step) = (best == nil ? nodes / step : nodes * step, min(2, step * step))
+                nodes = best == nil ? nodes / step : nodes * step
+                step = min(2, step * step)
                 if nodes < Self.fewestNodes { break }
             }
             try await cluster.members.startOver()

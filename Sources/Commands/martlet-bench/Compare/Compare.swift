@@ -146,7 +146,8 @@ extension MartletBench {
 
         /// "etcd 3.7.1", or the path of another program.
         static func title(of program: String) throws -> String {
-            let (process, output): (Process, Pipe) = (Process(), Pipe())
+            let process = Process()
+            let output = Pipe()
             process.executableURL = URL(filePath: program)
             process.arguments = ["--version"]
             process.standardOutput = output

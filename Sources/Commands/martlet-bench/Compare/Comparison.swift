@@ -77,7 +77,9 @@ struct Comparison: Encodable {
             ($0.unit.hasSuffix("of processor") || $0.unit == "cores") && !$0.ratios(of: 1).isEmpty
         }
         // Longer bars are cut off.
-        let (left, perUnit, longest): (Double, Double, Double) = (330, 20, 20)
+        let left: Double = 330
+        let perUnit: Double = 20
+        let longest: Double = 20
         func x(_ ratio: Double) -> Int { Int(left + min(ratio, longest) * perUnit) }
         func escaped(_ text: String) -> String { text.replacing("&", with: "&amp;").replacing("<", with: "&lt;") }
         let height: Int = 52 + 24 * shown.count
@@ -90,8 +92,10 @@ struct Comparison: Encodable {
             """
         ]
         for (number, row) in shown.enumerated() {
-            let (ratios, y): ([Double], Int) = (row.ratios(of: 1), 42 + 24 * number)
-            let (lead, high): (Double, Double) = (Self.median(ratios), ratios[ratios.count - 1])
+            let ratios = row.ratios(of: 1)
+            let y = 42 + 24 * number
+            let lead = Self.median(ratios)
+            let high = ratios[ratios.count - 1]
             lines.append(
                 """
                 <text x="\(x(0) - 8)" y="\(y + 13)" text-anchor="end">\(escaped(row.name))</text>\

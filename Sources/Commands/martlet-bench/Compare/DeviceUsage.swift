@@ -15,6 +15,7 @@ struct DeviceUsage {
         let fields: [Int] = (ProcessUsage.text("/sys/dev/block/\(major):\(minor)/stat") ?? "")
             .split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
         guard fields.count > 6 else { return nil }
-        (writes, bytes) = (fields[4], fields[6] * 512)
+        writes = fields[4]
+        bytes = fields[6] * 512
     }
 }

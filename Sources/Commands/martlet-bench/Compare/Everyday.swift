@@ -26,7 +26,8 @@ struct Everyday: Sendable {
         if try await cluster.call(.range([1])).revision == 1 {
             try await Workload.fill(cluster, Workload.Size(keys: Self.keys, valueBytes: 2000, seconds: 0))
         }
-        let (leases, objects): (Resource, Resource) = (Resource("leases-\(rate)"), Resource("deployments-\(rate)"))
+        let leases = Resource("leases-\(rate)")
+        let objects = Resource("deployments-\(rate)")
         let perSecond: Double = Double(rate)
         let traffic: [Traffic] = [
             Traffic(Updates(resource: leases, keys: rate, bytes: 500...500), .random(0.7 * perSecond, seed: 1)),

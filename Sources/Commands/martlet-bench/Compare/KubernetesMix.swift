@@ -43,9 +43,9 @@ struct KubernetesMix {
 
     /// The cluster must hold the pods, and nothing else.
     func run(on cluster: RunningCluster, _ size: Workload.Size) async throws -> Outcome {
-        let (leases, objects, pods): (Resource, Resource, Resource) = (
-            Resource("leases"), Resource("deployments"), Workload.pods
-        )
+        let leases = Resource("leases")
+        let objects = Resource("deployments")
+        let pods = Workload.pods
         let renewals: any RequestSource = try await Self.created(
             Updates(resource: leases, keys: Int(nodes), bytes: 500...500), in: cluster)
         let updates: any RequestSource = try await Self.created(

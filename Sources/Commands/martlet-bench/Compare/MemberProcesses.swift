@@ -19,7 +19,9 @@ final class MemberProcesses {
 
     init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) throws {
         directory = URL(filePath: parent).appending(path: "martlet-bench-\(UUID())")
-        (self.program, self.setting, self.firstPort) = (program, setting, firstPort)
+        self.program = program
+        self.setting = setting
+        self.firstPort = firstPort
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
         do { certificate = setting.isSecure ? try TestCertificate(in: directory) : nil } catch {
             try? FileManager.default.removeItem(at: directory)
@@ -49,7 +51,8 @@ final class MemberProcesses {
             "trace=fsync,fdatasync,set_robust_list,sigaltstack", "-e",
             "inject=fsync,fdatasync:delay_exit=\(setting.syncDelay * 1000)",
         ]
-        let (client, peer): (String, String) = (url(clientPort(of: member)), peerURL(of: member))
+        let client = url(clientPort(of: member))
+        let peer = peerURL(of: member)
         let flags: [String] = [
             "--name=m\(member)", "--data-dir=\(directory.path)/m\(member)", "--listen-client-urls=\(client)",
             "--advertise-client-urls=\(client)", "--listen-peer-urls=\(peer)", "--initial-advertise-peer-urls=\(peer)",

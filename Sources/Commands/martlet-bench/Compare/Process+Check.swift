@@ -3,7 +3,8 @@ internal import Foundation
 extension Process {
     /// Runs a program of the `PATH`, which must succeed.
     static func check(_ command: [String], input: FileHandle? = nil, output: FileHandle? = nil) throws {
-        let (process, errors): (Process, Pipe) = (Process(), Pipe())
+        let process = Process()
+        let errors = Pipe()
         process.executableURL = URL(filePath: "/usr/bin/env")
         process.arguments = command
         if let input { process.standardInput = input }

@@ -35,7 +35,8 @@ struct TestCertificate {
 
     func client() throws -> ClientConfiguration {
         var settings: TLSSettings = TLSSettings()
-        (settings.trustedCAFile, settings.certificateFile) = (path("ca.pem"), path("cert.pem"))
+        settings.trustedCAFile = path("ca.pem")
+        settings.certificateFile = path("cert.pem")
         settings.keyFile = path("key.pem")
         let tls: ClientTLS = try ClientTLS(
             settings, offering: ["h2"], disk: LinuxDisk(), logger: Logger(label: "martlet-bench"))

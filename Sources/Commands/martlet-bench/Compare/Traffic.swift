@@ -33,7 +33,8 @@ struct Traffic: Sendable {
 
         /// - Parameter seed: nil for equal gaps.
         fileprivate init(rate: Double, seed: UInt64?) {
-            (self.rate, generator) = (rate, seed.map { SeededGenerator(seed: $0) })
+            self.rate = rate
+            generator = seed.map { SeededGenerator(seed: $0) }
             if seed != nil { advance() }
         }
 
@@ -101,7 +102,9 @@ private final class TrafficRun {
     private var hasSentAll: Bool = false
 
     init(_ traffic: Traffic, _ connections: [GRPCClientConnection], _ end: Traffic.End) {
-        (source, pace, slowLimit) = (traffic.source, traffic.pace, traffic.slowLimit)
+        source = traffic.source
+        pace = traffic.pace
+        slowLimit = traffic.slowLimit
         self.end = end
         self.connections = connections
         done = connections[0].eventLoop.makePromise()

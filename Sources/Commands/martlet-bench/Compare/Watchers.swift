@@ -36,7 +36,7 @@ final class Watchers: Sendable {
     }
 
     /// Without an event for this long, the rest counts as lost.
-    private static let patience: Duration = .seconds(120)
+    private static let eventTimeout: Duration = .seconds(120)
 
     private let state: Mutex<State> = Mutex(State())
     private let began: ContinuousClock.Instant = .now
@@ -67,7 +67,8 @@ final class Watchers: Sendable {
                         ? GRPCStatus(code: GRPCCode.outOfRange.rawValue, message: "a compaction has overtaken a watch")
                         : LoadFailure(description: "the server has cancelled a watch")
                 }
-                let (id, count): (Int, Int) = (Int(try response.signed(2)), try response.contents(11).count)
+                let id = Int(try response.signed(2))
+                let count = try response.contents(11).count
                 state.events += count
                 guard count > 0, var due = state.dueTimes[id] else { return }
                 state.longestLag = max(state.longestLag, .now - began - .seconds(due.seconds))
@@ -87,7 +88,7 @@ final class Watchers: Sendable {
             if let failure = now.failure { throw failure }
             if now.events == count { return }
             if now.events > progress.events { progress = (now.events, .now) }
-            guard now.events < count, .now - progress.at < Self.patience else {
+            guard now.events < count, .now - progress.at < Self.eventTimeout else {
                 throw LoadFailure(description: "\(now.events) events have arrived instead of \(count)")
             }
             try await Task.sleep(for: .milliseconds(5))

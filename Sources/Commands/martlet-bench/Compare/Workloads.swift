@@ -137,7 +137,8 @@ struct Workload: Sendable {
     private static func resumption(_ name: String, _ subject: @escaping @Sendable (Int) -> Watchers.Subject) -> Workload
     {
         Workload(name: name, setting: Setting()) { cluster, _ in
-            let (keys, events): (Int, Int) = (10_000, 100_000)
+            let keys = 10_000
+            let events = 100_000
             if try await cluster.call(.range([1])).revision == 1 {
                 let puts: Puts = Puts(resource: pods, keys: keys, bytes: 256)
                 try await cluster.run(

@@ -1,25 +1,26 @@
 package import MartletEtcdProto
 
-/// Why a call of an ``EtcdClient`` has failed.
+/// The error that a call of an ``EtcdClient`` throws. Check ``code`` for the cause, and ``isOutcomeUnknown`` before
+/// retrying a write.
 public struct ClientError: Error, Hashable, CustomStringConvertible {
-    /// What a program may want to tell apart. Later versions may add codes.
+    /// The categories of errors that a program may want to handle differently. Later versions may add codes.
     public struct Code: Sendable, Hashable, CustomStringConvertible {
         /// The name of the code.
         public let description: String
 
         /// No member could serve the call.
         public static let unavailable: Code = Code(description: "unavailable")
-        /// The call's time is over.
+        /// The call did not finish within its timeout.
         public static let timedOut: Code = Code(description: "timedOut")
-        /// The task was cancelled after a change had been sent. Before that, calls throw `CancellationError`.
+        /// The task was cancelled after a write had been sent. Before a write is sent, calls throw `CancellationError`.
         public static let cancelled: Code = Code(description: "cancelled")
-        /// The revision is no longer in the history: that was compacted, or the cluster was restored.
+        /// The requested revision is no longer available: the history was compacted, or the cluster was restored.
         public static let compacted: Code = Code(description: "compacted")
         /// The lease has expired or has been revoked.
         public static let leaseNotFound: Code = Code(description: "leaseNotFound")
         /// A lease, a lock or the leadership could not be kept, and the work under it has been cancelled.
         public static let lost: Code = Code(description: "lost")
-        /// The log-in has failed, or there is none.
+        /// The login has failed, or the client has no credentials.
         public static let unauthenticated: Code = Code(description: "unauthenticated")
         /// The user lacks a permission.
         public static let permissionDenied: Code = Code(description: "permissionDenied")
@@ -29,21 +30,22 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
         public static let refused: Code = Code(description: "refused")
         /// The client's settings cannot be used.
         public static let configuration: Code = Code(description: "configuration")
-        /// ``EtcdClient/run()`` has ended.
+        /// The client has stopped, because ``EtcdClient/run()`` has returned.
         public static let stopped: Code = Code(description: "stopped")
     }
 
-    /// The kind of cause.
+    /// The category of the error.
     public let code: Code
-    /// The server's text, or the client's.
+    /// The text of the error, from the server or from the client itself.
     public let message: String
-    /// Whether a change may have been applied, or may still be. The client never repeats such a change: read to find
-    /// out, or guard the next attempt with a ``Condition``.
+    /// Whether a write may have been applied, or may still be. The client never retries such a write: read to find out,
+    /// or guard the next attempt with a ``Condition``.
     public internal(set) var isOutcomeUnknown: Bool
-    /// The last attempt's answer, if it is in the table of errors. Code decides by this, not by the message.
+    /// The server's error for the last attempt, if `EtcdError` recognizes it. Code should match on this property rather
+    /// than on the message.
     package private(set) var answer: EtcdError?
 
-    /// An error as the client throws it, for tests of a program.
+    /// Creates an error like those that the client throws, for use in a program's tests.
     public init(_ code: Code, _ message: String, isOutcomeUnknown: Bool = false) {
         self.code = code
         self.message = message
@@ -68,10 +70,11 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
 
     public var description: String { isOutcomeUnknown ? "\(message) (the change may have been applied)" : message }
 
-    /// Whether the same call may succeed later.
+    /// Whether the error is transient, so that the same call may succeed later.
     package var isPassing: Bool { code == .unavailable || code == .timedOut }
 
-    /// Whether users or roles have changed between a member's look at the user and its check of the permissions.
+    /// Whether the call failed because users or roles changed after the member authenticated the user and before it
+    /// checked the permissions.
     package var isOldAuthRevision: Bool { answer == .oldAuthRevision }
 
     /// Whether the request or its response was too large, so that a smaller one may succeed.

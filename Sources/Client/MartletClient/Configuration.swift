@@ -7,37 +7,46 @@ extension EtcdClient {
     public struct Configuration: Sendable {
         /// The members' client addresses: `host:port`, `http://host:port`, `https://host:port` or `unix://path`.
         public var endpoints: [String]
-        /// For endpoints with `https` or `unixs`; if set, also for those without a scheme and with `unix`.
+        /// The TLS settings for endpoints with the scheme `https` or `unixs`. If set, they also turn TLS on for
+        /// endpoints with the scheme `unix` or with no scheme.
         public var tls: TLS?
-        /// Nil where authentication is off, or a certificate names the user.
+        /// The password or token to authenticate with. Leave it nil if authentication is off, or if the client
+        /// certificate names the user.
         public var credentials: Credentials?
-        /// The time for a call, with all its attempts. ``EtcdClient/withTimeout(_:)`` changes it for some calls.
+        /// The timeout of a call, including all its retries. ``EtcdClient/withTimeout(_:)`` overrides it for some
+        /// calls.
         public var timeout: Duration = .seconds(10)
-        /// How often the client checks a member that it waits for; nil for never. With ``keepaliveTimeout`` it makes
-        /// the time after which calls and watches leave a member that hangs. Servers end connections that ping more
-        /// often than every 5 seconds. A call that is safe to repeat leaves sooner if there are other endpoints.
+        /// How often the client checks that a member is alive while it waits for that member; nil disables the checks.
+        ///
+        /// Calls and watches leave a hung member after this interval plus ``keepaliveTimeout``. A call that is safe to
+        /// retry leaves sooner if there are other endpoints. Servers close connections that ping more often than every
+        /// 5 seconds.
         public var keepaliveInterval: Duration? = .seconds(10)
-        /// How long the answer to such a check may take.
+        /// How long the client waits for a member to answer a keepalive check.
         public var keepaliveTimeout: Duration = .seconds(5)
-        /// How often the client asks for the members, to use the addresses that the voters advertise; nil for never.
-        /// ``endpoints`` then serve while none of those answers. A client with TLS takes no address without it, and
-        /// one with only remote endpoints takes none on loopback.
+        /// How often the client fetches the member list, in order to use the addresses that the voters advertise; nil
+        /// disables this.
+        ///
+        /// The configured ``endpoints`` are then used only while no advertised address answers. A client with TLS
+        /// ignores addresses without TLS, and a client with only remote endpoints ignores loopback addresses.
         public var membershipInterval: Duration?
-        /// Larger requests are refused before they are sent.
+        /// The size limit of a request. The client refuses a larger request without sending it.
         public var maxRequestBytes: Int = 2 << 20
-        /// The largest response.
+        /// The size limit of a response.
         public var maxResponseBytes: Int = Int(Int32.max)
-        /// Gets a span for each call; nil for the one that the program has bootstrapped when the client is made.
+        /// The tracer that gets a span for each call. If nil, the client uses the global tracer that is bootstrapped
+        /// when the client is created.
         public var tracer: (any Tracer)?
-        /// Gets the client's metrics; nil as for ``tracer``.
+        /// The factory for the client's metrics. If nil, the client uses the global factory that is bootstrapped when
+        /// the client is created.
         public var metrics: (any MetricsFactory)?
-        /// The event loops of the connections, which must be NIOPosix's and outlast the client; nil for NIO's shared
-        /// ones.
+        /// The event loops that run the connections. They must be NIOPosix's and must outlive the client. If nil, the
+        /// client uses NIO's shared group.
         public var eventLoopGroup: (any EventLoopGroup)?
         /// Replaces the name service and the forward proxy in tests.
         package var resolver: (@Sendable (_ host: String) throws -> [String])?
 
-        /// Settings without TLS and log-in.
+        /// Creates settings without TLS and without credentials.
         public init(endpoints: [String] = ["127.0.0.1:2379"]) { self.endpoints = endpoints }
     }
 
@@ -45,55 +54,57 @@ extension EtcdClient {
     public struct PEM: Sendable, CustomReflectable {
         let text: @Sendable () -> String
 
-        /// The blocks of all these texts.
+        /// Creates a value that contains the PEM blocks of all the given texts.
         public init(_ texts: String...) { text = { texts.joined(separator: "\n") } }
 
-        /// For certificates that are renewed.
+        /// Creates a value whose text is fetched on demand, for certificates that are renewed while the client runs.
         /// - Parameter current: called for each new connection, on an event loop. It must not block.
         public init(current: @escaping @Sendable () -> String) { text = current }
 
         public var customMirror: Mirror { Mirror(self, children: []) }
     }
 
-    /// Certificates in PEM format, in files or in memory. Renewed ones are used from the next connection on.
+    /// The client's TLS settings, with PEM certificates in files or in memory. New connections pick up renewed
+    /// certificates.
     public struct TLS: Sendable {
-        /// The root authorities of the servers' certificates; nil for the system's.
+        /// The file with the root authorities that verify the servers' certificates; nil to use the system's
+        /// authorities.
         public var trustedAuthoritiesFile: String?
-        /// The client's certificate, and the chain behind it.
+        /// The file with the client's certificate, followed by its chain.
         public var certificateFile: String?
-        /// The key of that certificate.
+        /// The file with the private key of the client's certificate.
         public var keyFile: String?
-        /// In place of ``trustedAuthoritiesFile``.
+        /// The root authorities in memory, as an alternative to ``trustedAuthoritiesFile``.
         public var trustedAuthorities: PEM?
-        /// In place of ``certificateFile`` and ``keyFile``: the certificate, its chain and its key.
+        /// The client's certificate, chain and key in memory, as an alternative to ``certificateFile`` and ``keyFile``.
         public var identity: PEM?
-        /// The name that the servers' certificates have; nil for the host of each endpoint.
+        /// The name that the servers' certificates must have; nil to expect the host of each endpoint.
         public var serverName: String?
-        /// Accepts any server. For tests.
+        /// Whether the client accepts any server certificate without verifying it. Use this only in tests.
         public var unsafeSkipsVerification: Bool = false
 
-        /// Names the files.
+        /// Creates TLS settings that read the certificates from files.
         public init(trustedAuthoritiesFile: String? = nil, certificateFile: String? = nil, keyFile: String? = nil) {
             self.trustedAuthoritiesFile = trustedAuthoritiesFile
             self.certificateFile = certificateFile
             self.keyFile = keyFile
         }
 
-        /// Takes them from memory.
+        /// Creates TLS settings that take the certificates from memory.
         public init(trustedAuthorities: PEM?, identity: PEM? = nil) {
             self.trustedAuthorities = trustedAuthorities
             self.identity = identity
         }
     }
 
-    /// How the client shows who it is.
+    /// The credentials with which the client authenticates to the cluster.
     public enum Credentials: Sendable, CustomStringConvertible, CustomReflectable {
         /// The client logs in before its first call, and again when its token is refused.
         case password(user: String, password: String)
-        /// A token that somebody else has signed.
+        /// The client sends a token that was signed elsewhere, and never logs in.
         case token(String)
 
-        /// Without the secret.
+        /// A description that omits the password or the token.
         public var description: String {
             if case .password(let user, _) = self { "password of \(user)" } else { "token" }
         }

@@ -1,20 +1,20 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// A member as its cluster lists it.
+/// An entry in the cluster's member list.
 public struct Member: Sendable, Hashable {
-    /// Its ID, which the tools show in hexadecimal.
+    /// The member's ID, which the command line tools show in hexadecimal.
     public let id: UInt64
-    /// Empty until it has started.
+    /// The member's name; empty until the member has started.
     public let name: String
-    /// Where other members reach it.
+    /// The URLs at which other members reach this member.
     public let peerURLs: [String]
-    /// Where clients reach it.
+    /// The URLs at which clients reach this member.
     public let clientURLs: [String]
-    /// Whether it only receives the log, and does not vote.
+    /// Whether the member only receives the log, and does not vote.
     public let isLearner: Bool
 
-    /// A value for tests of a program.
+    /// Creates a member value for use in a program's tests.
     public init(id: UInt64, name: String, peerURLs: [String] = [], clientURLs: [String] = [], isLearner: Bool = false) {
         self.id = id
         self.name = name
@@ -32,24 +32,24 @@ public struct Member: Sendable, Hashable {
     }
 }
 
-/// What a member says of itself.
+/// The status that a member reports about itself.
 public struct MemberStatus: Sendable, Hashable {
-    /// Its ID.
+    /// The ID of the member that answered.
     public let id: UInt64
-    /// The leader that it knows.
+    /// The ID of the leader according to this member; nil if the member knows no leader.
     public let leader: UInt64?
-    /// The version of etcd's API that it serves.
+    /// The version of etcd's API that the member serves.
     public let version: String
-    /// The revision of its store.
+    /// The current revision of the member's store.
     public let revision: Int64
-    /// The size of its database.
+    /// The size of the member's database.
     public let databaseBytes: Int64
-    /// The part of that which a defragmentation would keep.
+    /// The part of the database's size that a defragmentation would keep.
     public let databaseBytesInUse: Int64
-    /// Alarms, and the lack of a leader.
+    /// The problems that the member reports: alarms, and the lack of a leader.
     public let errors: [String]
 
-    /// A value for tests of a program.
+    /// Creates a member status for use in a program's tests.
     public init(
         id: UInt64, leader: UInt64?, version: String, revision: Int64, databaseBytes: Int64 = 0,
         databaseBytesInUse: Int64 = 0, errors: [String] = []
@@ -64,11 +64,11 @@ public struct MemberStatus: Sendable, Hashable {
     }
 }
 
-/// A state of a member that stops writes until it is disarmed.
+/// An alarm that a member has raised. It stops writes until it is disarmed.
 public struct Alarm: Sendable, Hashable {
-    /// The member that has raised it.
+    /// The ID of the member that raised the alarm.
     public let member: UInt64
-    /// `NOSPACE` or `CORRUPT`.
+    /// The name of the alarm's type: `NOSPACE` or `CORRUPT`.
     public var name: String { [.nospace: "NOSPACE", .corrupt: "CORRUPT"][type] ?? "\(type.rawValue)" }
     fileprivate let type: Etcdserverpb_AlarmType
 
@@ -87,7 +87,7 @@ extension EtcdClient {
         return response.members.map(Member.init)
     }
 
-    /// Adds a member, which is started afterwards.
+    /// Adds a member to the cluster's configuration. Start the new member afterwards.
     @discardableResult public func addMember(peerURLs: [String], asLearner: Bool = true) async throws -> Member {
         let request: Etcdserverpb_MemberAddRequest = .with {
             $0.peerUrls = peerURLs
@@ -97,7 +97,7 @@ extension EtcdClient {
         return Member(response.member)
     }
 
-    /// Makes a learner that has caught up a voter.
+    /// Promotes a learner to a voter. The learner must have caught up with the leader.
     public func promoteMember(_ id: UInt64) async throws {
         let _: Etcdserverpb_MemberPromoteResponse = try await call(
             "Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.with { $0.id = id }, as: .change)
@@ -131,14 +131,14 @@ extension EtcdClient {
             "Maintenance/MoveLeader", Etcdserverpb_MoveLeaderRequest.with { $0.targetID = member }, as: .change)
     }
 
-    /// The alarms that are raised.
+    /// Returns the alarms that are currently raised.
     public func alarms() async throws -> [Alarm] {
         let response: Etcdserverpb_AlarmResponse = try await call(
             "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .repeatable)
         return response.alarms.map { Alarm(member: $0.memberID, type: $0.alarm) }
     }
 
-    /// Ends an alarm.
+    /// Clears an alarm.
     public func disarm(_ alarm: Alarm) async throws {
         let request: Etcdserverpb_AlarmRequest = .with {
             $0.action = .deactivate
@@ -148,7 +148,7 @@ extension EtcdClient {
         let _: Etcdserverpb_AlarmResponse = try await call("Maintenance/Alarm", request, as: .change)
     }
 
-    /// A backup of one member, in pieces. It is whole if the iteration ends without an error.
+    /// Streams a backup of one member in chunks. The backup is complete only if the iteration ends without an error.
     public func snapshot() -> Responses<ByteString> {
         Responses(
             isFinite: true,

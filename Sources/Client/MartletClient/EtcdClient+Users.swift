@@ -1,24 +1,24 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// What a role may do with keys. Its keys are the cluster's, whatever the client's namespace.
+/// The access that a role has to a range of keys. The keys are absolute: the client's namespace is not applied.
 public struct Permission: Sendable, Hashable {
     /// The kinds of access.
     public enum Access: Sendable { case read, write, readWrite }
 
-    /// What is allowed.
+    /// The kind of access that the permission allows.
     public let access: Access
-    /// Where.
+    /// The keys that the permission covers.
     public let keys: KeyRange
 
-    /// A permission to grant.
+    /// Creates a permission that can be granted to a role.
     public init(_ access: Access, _ keys: KeyRange) {
         self.access = access
         self.keys = keys
     }
 }
 
-// While authentication is on, these need the role `root`.
+// While authentication is on, the calls that manage users and roles need the role `root`.
 extension EtcdClient {
     /// The names of all users.
     public func users() async throws -> [String] {
@@ -28,7 +28,7 @@ extension EtcdClient {
     }
 
     /// Adds a user without roles.
-    /// - Parameter password: nil for a user whom only a certificate names.
+    /// - Parameter password: nil for a user who authenticates only with a certificate.
     public func addUser(_ name: String, password: String?) async throws {
         var request = Etcdserverpb_AuthUserAddRequest()
         request.name = name
@@ -42,7 +42,7 @@ extension EtcdClient {
         try await change("UserDelete", Etcdserverpb_AuthUserDeleteRequest.with { $0.name = name })
     }
 
-    /// Sets a user's password, which ends that user's tokens.
+    /// Sets a user's password, which invalidates that user's tokens.
     public func changePassword(of user: String, to password: String) async throws {
         let request = Etcdserverpb_AuthUserChangePasswordRequest.with {
             $0.name = user
@@ -105,7 +105,7 @@ extension EtcdClient {
         }
     }
 
-    /// Gives a role a permission, in place of one that it has for exactly these keys.
+    /// Grants a permission to a role, replacing any permission that the role has for exactly the same keys.
     public func grantPermission(_ permission: Permission, to role: String) async throws {
         var request = Etcdserverpb_AuthRoleGrantPermissionRequest()
         request.name = role
@@ -114,7 +114,7 @@ extension EtcdClient {
         try await change("RoleGrantPermission", request)
     }
 
-    /// Takes from a role the permission for exactly these keys.
+    /// Revokes a role's permission for exactly these keys.
     public func revokePermission(for keys: KeyRange, from role: String) async throws {
         var request = Etcdserverpb_AuthRoleRevokePermissionRequest()
         request.role = role
@@ -132,7 +132,8 @@ extension EtcdClient {
         try await change("AuthDisable", Etcdserverpb_AuthDisableRequest())
     }
 
-    /// The responses all have a header alone.
+    /// Makes a write call of the Auth service. One response type fits all these calls, because each returns only a
+    /// header.
     private func change(_ method: String, _ request: some Message) async throws {
         let _: Etcdserverpb_AuthEnableResponse = try await call("Auth/" + method, request, as: .change)
     }

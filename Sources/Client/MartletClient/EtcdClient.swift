@@ -6,12 +6,12 @@ package import SwiftProtobuf
 /// A client of a cluster of Martlet or etcd, from 3.4 on.
 ///
 /// Use it inside ``withClient(_:logger:isolation:_:)``, or give it to a `ServiceGroup`. Copies share their connections,
-/// and may be used from any task. Calls go to the endpoints in turn, and around those that fail.
+/// and may be used from any task. Calls go to the endpoints round-robin, and skip endpoints that fail.
 public struct EtcdClient: Service {
     package let connections: Connections
     private(set) var namespace: ByteString = ""
     private(set) var timeout: Duration
-    /// The one endpoint to use.
+    /// The only endpoint that this client's calls go to; nil if they may use any endpoint.
     private(set) var pinned: Endpoint?
     private(set) var watches: SharedWatches
 
@@ -25,14 +25,15 @@ public struct EtcdClient: Service {
         watches = SharedWatches(connections, at: nil)
     }
 
-    /// Makes a client, runs it while `body` does, and stops it.
+    /// Creates a client, keeps it running while `body` runs, and then stops it.
     /// - Throws: what ``init(_:logger:)`` or `body` throws.
     @discardableResult public static func withClient<Result>(
         _ configuration: Configuration = Configuration(), logger: Logger = Logger(label: "martlet.client"),
         isolation: isolated (any Actor)? = #isolation, _ body: (EtcdClient) async throws -> Result
     ) async throws -> Result {
         let client = try EtcdClient(configuration, logger: logger)
-        // Neither a cancellation nor a graceful shutdown reaches it: `body` may need the client to clean up.
+        // The client runs in its own task, which neither cancellation nor graceful shutdown reaches, because `body` may
+        // need the client to clean up.
         let running = Task { await client.connections.run() }
         let result: Swift.Result<Result, any Error>
         do { result = .success(try await body(client)) } catch { result = .failure(error) }
@@ -41,28 +42,29 @@ public struct EtcdClient: Service {
         return try result.get()
     }
 
-    /// Keeps the connections, until the task is cancelled or its `ServiceGroup` shuts down. Calls wait for it to begin,
-    /// and fail after it has ended.
+    /// Runs the client's connections until the task is cancelled or its `ServiceGroup` shuts down. Calls wait until
+    /// this method has started, and fail after it has returned.
     ///
-    /// It outlives the holders of leases and locks: it cancels their bodies, renews their leases until they have
-    /// returned, and revokes those.
+    /// Before returning, the method cancels the bodies that hold leases and locks, renews their leases until those
+    /// bodies have returned, and then revokes the leases.
     public func run() async { await cancelWhenGracefulShutdown { await connections.run() } }
 
-    /// A client whose keys, locks and elections all lie under a prefix, which it adds and removes.
+    /// Returns a client whose keys, locks and elections all lie under `prefix`. The client adds the prefix to requests
+    /// and strips it from responses.
     public func namespaced(_ prefix: ByteString) -> EtcdClient {
         var client: EtcdClient = self
         client.namespace = namespace + prefix
         return client
     }
 
-    /// A client with another time for each call.
+    /// Returns a copy of the client that uses a different timeout for each call.
     public func withTimeout(_ timeout: Duration) -> EtcdClient {
         var client: EtcdClient = self
         client.timeout = timeout
         return client
     }
 
-    /// A client for each endpoint alone, for calls that concern one member, such as ``status()``.
+    /// One client pinned to each endpoint, for calls that concern a single member, such as ``status()``.
     public var eachEndpoint: [(endpoint: String, client: EtcdClient)] {
         connections.endpoints.current.map { endpoint in
             var client: EtcdClient = self
@@ -72,7 +74,8 @@ public struct EtcdClient: Service {
         }
     }
 
-    /// - Parameter method: such as `KV/Put`, of package `etcdserverpb` unless it names another.
+    /// Makes a unary call, with the retries that `kind` allows.
+    /// - Parameter method: a name such as `KV/Put`. The package is `etcdserverpb` unless the name includes another.
     package func call<Response: Message>(
         _ method: String, _ request: some Message, as kind: CallKind
     ) async throws -> Response {
@@ -86,13 +89,15 @@ public struct EtcdClient: Service {
         }
     }
 
-    /// A call with many responses, at one member. It is not repeated once a response has come.
-    /// - Parameter limit: nil to wait for a member for the client's timeout, and then for as long as it sends.
+    /// Makes a server-streaming call at one member. The call is not retried once a response has arrived.
+    /// - Parameter limit: the timeout of the whole call. If nil, the client's timeout limits only the search for a
+    ///   member, and the stream then runs for as long as the member sends.
     package func call<Response: Message>(
         _ method: String, _ request: some Message, as kind: CallKind, limit: Duration? = nil,
         receive: @escaping @Sendable (Response) async throws -> Void
     ) async throws {
-        // A member whose disk hangs still answers pings. Other kinds of streams may be quiet by right.
+        // A local stream gets a timeout for each response, because a member whose disk hangs still answers pings. Other
+        // kinds of streams may legitimately be quiet.
         let settings = connections.configuration
         let wait =
             kind == .local ? settings.keepaliveInterval.map { $0.bounded + settings.keepaliveTimeout.bounded } : nil

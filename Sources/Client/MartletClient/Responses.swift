@@ -1,7 +1,8 @@
 internal import AsyncAlgorithms
 internal import ServiceLifecycle
 
-/// Values that a client fetches as they are asked for. Each iteration makes its own calls, and ends them when it ends.
+/// An asynchronous sequence of values that the client fetches on demand, such as the keys of a list or the events of a
+/// watch. Each iteration makes its own calls, and cancels them when it ends.
 ///
 /// After an error, `CancellationError` included, an iteration has no further values.
 public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
@@ -21,7 +22,7 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
 
     private let begin: @Sendable () -> Next
 
-    /// Whether its end tells the reader that it has everything.
+    /// Whether the end of the sequence means that the reader has all values, as for a list or a snapshot.
     private var isFinite: Bool = false
 
     init(isFinite: Bool = false, pulling begin: @escaping @Sendable () -> Next) {
@@ -29,7 +30,7 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
         self.isFinite = isFinite
     }
 
-    /// These values, and then the end or an error. For tests of a program.
+    /// Creates a sequence that yields `elements` and then ends or throws `error`, for use in a program's tests.
     public init(_ elements: [Element], throwing error: (any Error)? = nil) {
         begin = {
             var rest = elements[...]
@@ -40,7 +41,7 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
         }
     }
 
-    /// The values of a stream, which one iteration may read. For tests of a program.
+    /// Creates a sequence that yields the values of a stream, for use in a program's tests. Iterate it only once.
     public init(_ stream: AsyncThrowingStream<Element, any Error>) {
         begin = {
             var iterator = stream.makeAsyncIterator()
@@ -48,7 +49,8 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
         }
     }
 
-    /// - Parameter produce: runs in a task of its own; `yield` returns when the value has been taken.
+    /// Creates a sequence whose values are pushed by a producer.
+    /// - Parameter produce: runs in a task of its own. `yield` returns when the reader has taken the value.
     init(
         isFinite: Bool = false,
         producing produce:
@@ -73,15 +75,15 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
             return {
                 defer { withExtendedLifetime(producer) {} }
                 if let element = try await iterator.next() { return element }
-                // A cancelled reader must not take the part for the whole.
+                // A cancelled reader gets an error, so that it does not mistake a partial result for a complete one.
                 try Task.checkCancellation()
                 return nil
             }
         }
     }
 
-    /// The same values, which end when the `ServiceGroup` of the task that reads them shuts down. A list and a snapshot
-    /// throw `CancellationError` then, so that nobody takes their beginning for the whole.
+    /// Returns a sequence of the same values that ends when the `ServiceGroup` of the reading task shuts down. A list
+    /// or a snapshot throws `CancellationError` instead, so that a partial result is not mistaken for a complete one.
     public func untilGracefulShutdown() -> Responses<Element> {
         Responses(
             isFinite: isFinite,
@@ -101,7 +103,7 @@ public struct Responses<Element: Sendable>: AsyncSequence, Sendable {
 
 @available(*, unavailable) extension Responses.AsyncIterator: Sendable {}
 
-/// Ends with the last iterator.
+/// Owns the task that produces an iteration's values, and cancels the task when the last copy of the iterator is freed.
 private final class Producer {
     let task: Task<Void, Never>
 

@@ -14,8 +14,8 @@ extension EtcdClient.Configuration {
     /// | `tls.caFile`, `tls.certificateFile`, `tls.keyFile`, `tls.serverName` | string | `tls`, and turn it on |
     /// | `tls.enabled` | Boolean | `tls`, for a client that needs none of those |
     ///
-    /// An empty string is missing, and an interval of 0 means never. With `reader.scoped(to: "etcd")` and the
-    /// environment as the provider, the first two are `ETCD_ENDPOINTS` and `ETCD_TIMEOUT_MS`.
+    /// An empty string counts as missing, and an interval of 0 means never. With `reader.scoped(to: "etcd")` and the
+    /// environment as the provider, `endpoints` and `timeoutMs` are read from `ETCD_ENDPOINTS` and `ETCD_TIMEOUT_MS`.
     /// - Throws: `ClientError` for a value of the wrong type, or values that contradict each other.
     public init(reading reader: ConfigReader) throws {
         let values = Values(reader: reader)
@@ -32,20 +32,22 @@ extension EtcdClient.Configuration {
     }
 }
 
-/// The reader's optional methods take a value of the wrong type for none, which could leave TLS off.
+/// Reads optional settings, and throws for a value of the wrong type. `ConfigReader`'s own optional methods treat such
+/// a value as missing, which could silently leave TLS off.
 private struct Values {
     let reader: ConfigReader
 
     func read<Value>(_ key: String, _ required: (ConfigKey) throws -> Value) throws -> Value? {
         do { return try required(ConfigKey(key)) } catch {
-            // The library's errors are not public.
+            // A missing value is recognized by the error's text, because the library's error types are not public.
             if "\(error)".hasPrefix("Missing required config value") { return nil }
             if (try? reader.requiredString(forKey: ConfigKey(key), isSecret: true)) == "" { return nil }
             throw ClientError(.configuration, "setting \(key): \(error)")
         }
     }
 
-    /// The environment's empty string is a list of one.
+    /// Reads a list of strings. An empty environment variable arrives as a list of one empty string, and counts as
+    /// missing.
     func list(_ key: String) throws -> [String]? {
         try read(key) { try reader.requiredStringArray(forKey: $0) }.flatMap { $0 == [""] ? nil : $0 }
     }

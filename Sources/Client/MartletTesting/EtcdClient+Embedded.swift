@@ -9,7 +9,7 @@ extension EtcdClient {
     /// ```swift
     /// try await EtcdClient.withEmbeddedMember { client in try await client.put("a", "1") }
     /// ```
-    /// It listens on free ports of 127.0.0.1, so tests may run in parallel.
+    /// The member listens on free ports of 127.0.0.1, so tests may run in parallel.
     /// - Parameter logger: by default, nothing is logged.
     /// - Throws: what `body` throws; `EmbeddedMember.Failure` if the member cannot start.
     @discardableResult public static func withEmbeddedMember<Result>(
@@ -19,7 +19,7 @@ extension EtcdClient {
         let directory = FileManager.default.temporaryDirectory.appending(path: "martlet-\(UUID())").path
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let member = EmbeddedMember(.init(name: "test", dataDirectory: directory), logger: logger)
-        // In a task of its own, so that a body that is cancelled can clean up.
+        // The member runs in its own task, so that a cancelled `body` can still use it to clean up.
         let running = Task { try await member.run() }
         let result: Swift.Result<Result, any Error>
         do {

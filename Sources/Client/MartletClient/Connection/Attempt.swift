@@ -5,18 +5,20 @@ internal import NIOCore
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// One try of a call at one member. It knows whether the request can have left this process.
+/// One attempt of a call at one member. `Connections.attempting` creates one for each retry. The attempt tracks whether
+/// its request may have left this process, which decides whether a write is safe to retry.
 final class Attempt: Sendable {
     enum Stage: UInt8, AtomicRepresentable {
         case connecting
-        /// Given up before it had a stream; it sends nothing any more.
+        /// The attempt was given up before it had a stream, and will never send its request.
         case abandoned
         case sent
-        /// The caller has had a response.
+        /// A response has been delivered to the caller.
         case delivered
     }
 
-    /// For an attempt that has other members to go to.
+    /// The settings with which `Monitor` watches an attempt. Only attempts that could fail over to another endpoint
+    /// have them.
     struct Monitoring {
         let kind: CallKind
         let probeTimeout: Duration
@@ -24,7 +26,8 @@ final class Attempt: Sendable {
 
     private typealias Bytes = Link.Transport.Bytes
 
-    /// How long a connection may take before the next endpoint is tried. It goes on being made.
+    /// How long an attempt waits for a connection before the call tries the next endpoint. The dial continues in the
+    /// background.
     private static let connectWait: Duration = .milliseconds(300)
     static let renewal: String = "Lease/LeaseKeepAlive"
     private static let unconnected: RPCError = RPCError(code: .unavailable, message: "no connection yet")
@@ -38,7 +41,7 @@ final class Attempt: Sendable {
     private let maxRequestBytes: Int
     private let monitor: Monitor<Endpoint>
     private let monitoring: Monitoring?
-    /// It goes ahead of other calls.
+    /// Whether the attempt runs ahead of other calls on the event loop.
     private let isUrgent: Bool
     private let state: Atomic<Stage> = Atomic(.connecting)
 
@@ -56,13 +59,13 @@ final class Attempt: Sendable {
         self.deadline = deadline
         maxRequestBytes = configuration.maxRequestBytes
         var options = CallOptions.defaults
-        // The transport applies the limit for requests to the responses.
+        // The transport also applies its request size limit to responses, so both limits get the response's value.
         options.maxRequestMessageBytes = configuration.maxResponseBytes
         options.maxResponseMessageBytes = configuration.maxResponseBytes
         self.options = options
     }
 
-    /// Another call at the same member, with the same token.
+    /// Creates an attempt for a follow-up call at the same member as `other`, with the same token and deadline.
     init(following other: Attempt) {
         endpoint = other.endpoint
         dial = other.dial
@@ -75,10 +78,12 @@ final class Attempt: Sendable {
         isUrgent = other.isUrgent
     }
 
-    /// Whether the monitor is to repeat this call after an election, and has no term to notice one by.
+    /// Whether the raft term must be fetched before this call. The monitor retries an idempotent call after an
+    /// election, and can detect an election only if it knows the earlier term.
     var needsTerm: Bool { monitoring?.kind == .idempotent && !monitor.knowsTerm }
 
-    /// Final: an attempt that was still connecting is abandoned.
+    /// Returns the stage that the attempt has reached. An attempt that is still connecting is abandoned, so it can no
+    /// longer send its request.
     func end() -> Stage {
         state.compareExchange(expected: .connecting, desired: .abandoned, ordering: .sequentiallyConsistent).original
     }
@@ -100,12 +105,13 @@ final class Attempt: Sendable {
         if monitoring != nil { monitor.end(ObjectIdentifier(self), isAbandoned: isAbandoned) }
     }
 
-    /// For a resumable stream: whether a request of it is unanswered.
+    /// Tells the monitor whether this resumable stream is waiting for the response to a request.
     func expectResponse(_ isExpected: Bool) {
         if monitoring != nil { monitor.expectResponse(isExpected, for: ObjectIdentifier(self)) }
     }
 
-    /// - Parameter hedge: keeps the exchange running if the call moves on.
+    /// Sends one request and returns its response.
+    /// - Parameter hedge: keeps this exchange running if the call fails over to another member.
     func unary<Response: Message>(_ method: String, _ request: some Message, hedge: Hedge? = nil) async throws
         -> Response
     {
@@ -130,15 +136,16 @@ final class Attempt: Sendable {
         let open: Mutex<Set<Int64>> = Mutex(leases)
         _ = try await perform(Self.renewal, requests, nil) { message in
             let response: Etcdserverpb_LeaseKeepAliveResponse = try Self.decode(message)
-            // etcd's proxy renews a lease by itself, and passes on each response.
+            // etcd's proxy also renews leases by itself and forwards every response, so duplicates are ignored.
             if open.withLock({ $0.remove(response.id) }) != nil { receive(response) }
             return open.withLock { $0.isEmpty }
         }
     }
 
-    /// Returns at the deadline, or when it is cancelled, even if the stream cannot be closed: its reset waits behind
-    /// all that a hung member has not read.
-    /// - Returns: the last response.
+    /// Sends the requests on a new stream and returns the last response.
+    ///
+    /// This method ends at the deadline or on cancellation even if the stream cannot be closed. That happens when the
+    /// stream's reset is queued behind data that a hung member has not read.
     private func perform(
         _ method: String, _ requests: [[UInt8]], _ hedge: Hedge?, isLast: @escaping @Sendable ([UInt8]) throws -> Bool
     ) async throws -> [UInt8] {
@@ -147,16 +154,16 @@ final class Attempt: Sendable {
         let hedge: Hedge? = monitoring == nil ? nil : hedge
         hedge?.add(response)
         beginMonitoring { response.fail($0) }
-        // On the connection's thread, a call changes threads twice instead of at each frame.
+        // Running on the connection's event loop makes a call switch threads twice, rather than at each frame.
         let executor: any TaskExecutor = isUrgent ? endpoint.executor.urgent : endpoint.executor
         let call = Task(executorPreference: executor) {
-            // Its caller has left.
+            // The caller may have given up before this task started.
             if Task.isCancelled { return }
             do {
                 let message: [UInt8] = try await self.exchange(method, requests, isLast: isLast)
                 if let hedge { hedge.succeed(message) } else { response.succeed(message) }
             } catch {
-                // NIO's errors come unwrapped from a stream that has broken.
+                // A broken stream throws plain NIO errors, so they are wrapped in an `RPCError` here.
                 response.fail(error as? RPCError ?? RPCError(code: .unavailable, message: "", cause: error))
             }
         }
@@ -191,7 +198,7 @@ final class Attempt: Sendable {
     private func exchange(_ method: String, _ requests: [[UInt8]], isLast: ([UInt8]) throws -> Bool) async throws
         -> [UInt8]
     {
-        // That is a stream, which etcd's proxy cancels as soon as the requests end.
+        // A lease renewal keeps its request stream open, because etcd's proxy cancels the call when the requests end.
         let endsLate = method == Self.renewal
         let descriptor = Self.descriptor(method, endsLate ? .bidirectionalStreaming : .unary)
         let transport: Link.Transport = try await dial.client().transport
@@ -199,7 +206,7 @@ final class Attempt: Sendable {
             try beginSending()
             var metadata = metadata
             metadata.addString(Self.timeout(deadline - .now), forKey: "grpc-timeout")
-            // If the member refuses the call before it has read all of it, the response says why.
+            // A write error is ignored: if the member refuses the call before reading all of it, the response says why.
             try? await stream.outbound.write(contentsOf: [.metadata(metadata)] + requests.map { .message(Bytes($0)) })
             if !endsLate { await stream.outbound.finish() }
             var message: [UInt8]?
@@ -222,17 +229,18 @@ final class Attempt: Sendable {
         }
     }
 
-    /// The header has at most eight digits. Rounded up, so that the member's timer is the later one.
+    /// Formats the `grpc-timeout` header, which allows at most eight digits. The value is rounded up so that the
+    /// client's timer fires before the member's.
     private static func timeout(_ left: Duration) -> String {
         let (seconds, attoseconds) = left.bounded.components
         return seconds < 99_999
             ? "\(seconds * 1000 + attoseconds / 1_000_000_000_000_000 + 1)m" : "\(seconds / 60 + 1)M"
     }
 
-    /// The requests end when `send` returns.
+    /// Runs a bidirectional stream. The request side is closed when `send` returns.
     /// - Parameters:
-    ///   - longestWait: for each response; nil for no limit.
-    ///   - isResumable: it may leave its member also after the first response.
+    ///   - longestWait: the timeout for each response; nil for no limit.
+    ///   - isResumable: whether the stream may fail over to another member even after its first response.
     func stream<Response: Message>(
         _ method: String, isTimed: Bool, longestWait: Duration? = nil, isResumable: Bool = false,
         send: @escaping @Sendable (_ write: (any Message) async throws -> Void) async throws -> Void,
@@ -299,9 +307,9 @@ final class Attempt: Sendable {
     }
 }
 
-/// The wait for the next response of a stream.
+/// Measures how long a stream has been waiting for its next response, in order to time the stream out.
 private final class Wait: Sendable {
-    /// Nil while the caller is busy with one.
+    /// When the current wait began; nil while the caller is handling a response.
     let since: Mutex<ContinuousClock.Instant?> = Mutex(.now)
 
     func exceeds(_ limit: Duration) async throws -> Never {
@@ -312,7 +320,8 @@ private final class Wait: Sendable {
     }
 }
 
-/// Messages are encoded before a call begins, so that one that is too large is known not to have been sent.
+/// A gRPC serializer that passes bytes through unchanged. Requests are encoded before a call begins, so that an
+/// oversized request is known not to have been sent.
 private struct Verbatim: MessageSerializer, MessageDeserializer {
     func serialize<Bytes: GRPCContiguousBytes>(_ message: [UInt8]) -> Bytes { Bytes(message) }
 

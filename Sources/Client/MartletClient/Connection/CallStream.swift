@@ -2,8 +2,9 @@ internal import NIOCore
 internal import NIOHPACK
 internal import NIOHTTP2
 
-/// Stands before grpc-swift on the stream of a call. If the server is known not to have taken the call, it ends the
-/// stream as if the server had sent REFUSED_STREAM, after which any call may be repeated (RFC 9113 section 8.7).
+/// A channel handler in front of grpc-swift on the HTTP/2 stream of one call. If the server is known not to have
+/// accepted the call, the handler ends the stream as if the server had sent REFUSED_STREAM, after which any call may be
+/// retried (RFC 9113 section 8.7).
 final class CallStream: ChannelDuplexHandler {
     typealias InboundIn = HTTP2Frame.FramePayload
     typealias InboundOut = HTTP2Frame.FramePayload
@@ -12,11 +13,11 @@ final class CallStream: ChannelDuplexHandler {
 
     private let connection: Keepalive
     private let isSecure: Bool
-    /// Nil once the server has answered, or the call has been refused.
+    /// The handler's context while the call is unanswered; nil once the server has answered or the call was refused.
     private var unanswered: ChannelHandlerContext?
 
     static func install(on stream: any Channel, isSecure: Bool) throws {
-        // A connection without its handlers has closed, and opens no stream.
+        // If the `Keepalive` handler is gone, the connection has closed and will not open this stream.
         guard let connection = try? stream.parent?.pipeline.syncOperations.handler(type: Keepalive.self) else { return }
         try stream.pipeline.syncOperations.addHandler(CallStream(connection, isSecure: isSecure), position: .first)
     }
@@ -42,7 +43,7 @@ final class CallStream: ChannelDuplexHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        // A server in Go widens the window of a stream before it has looked at the call.
+        // A WINDOW_UPDATE is not an answer: a Go server sends one before it has looked at the call.
         if case .windowUpdate = Self.unwrapInboundIn(data) {} else { unanswered = nil }
         context.fireChannelRead(data)
     }
@@ -52,7 +53,7 @@ final class CallStream: ChannelDuplexHandler {
         context.fireChannelInactive()
     }
 
-    /// grpc-swift takes each channel that it is given for one without TLS.
+    /// Sets `:scheme` to `https` on a TLS connection, because grpc-swift assumes that a wrapped channel is plaintext.
     func write(context: ChannelHandlerContext, data: NIOAny, promise: EventLoopPromise<Void>?) {
         guard isSecure, case .headers(var request) = Self.unwrapOutboundIn(data) else {
             return context.write(data, promise: promise)
@@ -61,20 +62,21 @@ final class CallStream: ChannelDuplexHandler {
         context.write(Self.wrapOutboundOut(.headers(request)), promise: promise)
     }
 
-    /// Of a call without an answer. A stream gets it when its first frame is flushed.
+    /// The HTTP/2 stream ID of the call. It is nil before the first frame is flushed, and after the call is answered.
     var number: UInt32? {
         (try? unanswered?.channel.syncOptions?.getOption(HTTP2StreamChannelOptions.streamID)).map { UInt32(Int32($0)) }
     }
 
     func refuseIfUntaken() {
         guard connection.isDraining, let context = unanswered else { return }
-        // Closing a stream drops the frames that wait for its number.
+        // A stream without an ID is safe to refuse, because closing it drops its buffered frames.
         if let number, connection.mayHaveTaken(number) { return }
         let isHeldBack: Bool = number.map(connection.holdsBack) ?? false
         unanswered = nil
         context.fireChannelRead(Self.wrapInboundOut(.rstStream(.refusedStream)))
         context.fireChannelReadComplete()
-        // Only a reset makes NIO drop those frames. It would open the closed stream when another one has ended.
+        // Only a reset makes NIO drop the frames that it holds back. Without a reset, NIO would open this closed stream
+        // when another stream ends.
         if isHeldBack { context.writeAndFlush(Self.wrapOutboundOut(.rstStream(.cancel)), promise: nil) }
         context.close(promise: nil)
     }

@@ -3,9 +3,11 @@ internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 extension Connections {
-    /// Makes a linearizable read. A member that answers it follows the leader, and has applied all that is committed.
-    /// - Parameter key: one that the user may read; nil to list the members, which etcd 3.4 does at once.
-    /// - Returns: zeros if the member refuses the read, which etcd does after it has caught up.
+    /// Makes a linearizable read to verify that the member follows the leader and has applied all committed entries.
+    /// - Parameter key: a key that the user may read. If nil, the method lists the members instead, which etcd 3.4
+    ///   answers without catching up.
+    /// - Returns: the cluster's ID and revision. Both are 0 if there is no key, or if the member refuses the read,
+    ///   which etcd does only after it has caught up.
     @discardableResult func catchUp(_ attempt: Attempt, reading key: ByteString?) async throws -> WatchTable.Point {
         do {
             guard let key else {

@@ -15,11 +15,12 @@ extension Connections {
         }
     }
 
-    /// Asks a member for what a client would: a linearizable read, and the members, which it holds back, like new
-    /// watches, while it installs a snapshot.
+    /// Checks that a member serves clients, with a linearizable read and a member list. The list is needed because a
+    /// member that is installing a snapshot holds it back, as it does new watches.
     private func probe(_ endpoint: Endpoint) async -> Monitor<Endpoint>.Answer {
         var metadata: Metadata = ["hasleader": "true"]
-        // Martlet refuses a call without a user at once, and one without a permission after it has caught up.
+        // The probe sends a token, because Martlet refuses a call without a user at once, but checks permissions only
+        // after it has caught up.
         let token: String? = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
         if let token { metadata.addString(token, forKey: "token") }
         let first: Attempt = Attempt(
@@ -36,7 +37,7 @@ extension Connections {
                 to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
                 Attempt(following: first))
             endpoint.hasServed()
-            // A gRPC proxy lists the members itself, without a term.
+            // A gRPC proxy answers the member list itself and gives no term, so the read's term counts as well.
             return .serves(term: max(list?.header.raftTerm ?? 0, range?.header.raftTerm ?? 0))
         } catch {
             guard let status = RPCError(ofCall: error) else { return .fails }
@@ -46,18 +47,19 @@ extension Connections {
         }
     }
 
-    /// Shows the monitor the present term, by a call that the attempt's member answers without its leader. A probe
-    /// would wait for an election that is due, and bring the term after it.
+    /// Fetches the current raft term for the monitor, with a call that the member answers without its leader. A probe
+    /// would not do: it would wait for a pending election and return the term after that election.
     func learnTerm(before attempt: Attempt) async throws {
         let _: Etcdserverpb_MemberListResponse? = try await answer(
             to: "Cluster/MemberList", Etcdserverpb_MemberListRequest(), Attempt(following: attempt))
         if monitor.knowsTerm { return }
-        // A gRPC proxy's list has no term. The status is the second choice, because it may need the role root.
+        // A gRPC proxy's member list has no term. Status is only the fallback, because it may need the root role.
         let _: Etcdserverpb_StatusResponse? = try await answer(
             to: "Maintenance/Status", Etcdserverpb_StatusRequest(), Attempt(following: attempt))
     }
 
-    /// - Returns: nil for a refusal that any member would give.
+    /// Makes one call of a probe, and throws if the failure is specific to this member.
+    /// - Returns: the response, or nil for a refusal that any member would give.
     private func answer<Response: Message>(to method: String, _ request: some Message, _ attempt: Attempt) async throws
         -> Response?
     {

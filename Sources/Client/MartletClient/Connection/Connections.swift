@@ -4,11 +4,12 @@ internal import Logging
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// What the copies of a client share. Makes the attempts of a call, and decides after each on the next.
+/// The state that all copies of an `EtcdClient` share: endpoints, tokens, the monitor and lease renewals. Calls go
+/// through `attempting`, which picks an endpoint for each attempt and decides whether to retry.
 package final class Connections: Sendable {
     private static let longestPause: Duration = .milliseconds(500)
-    /// The pause of etcd's client. It does not grow: a call needs a gap between two changes of users or roles, and
-    /// finds one sooner with more tries.
+    /// The pause before retrying a call that failed on an old auth revision, the same as in etcd's client. There is no
+    /// backoff: the call needs a gap between two changes of users or roles, and more retries find one sooner.
     private static let pauseAfterOldAuthRevision: Duration = .milliseconds(25)
     private static let reminderInterval: Duration = .seconds(10)
 
@@ -21,7 +22,8 @@ package final class Connections: Sendable {
     let tokens: Tokens = Tokens()
     let monitor: Monitor<Endpoint>
     let clock: any ClientClock
-    /// Runs probes and renewals on the clock's event loop, ahead of other calls and without Swift's threads.
+    /// The executor for probes and lease renewals. It runs them on the clock's event loop, ahead of other calls and
+    /// independently of Swift's thread pool.
     let urgent: LoopExecutor.Urgent
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger) throws {
@@ -44,7 +46,7 @@ package final class Connections: Sendable {
 
     func run() async {
         guard lifetime.begin() else { return logger.error("a client runs only once") }
-        // In tasks of their own, which the caller's cancellation does not reach.
+        // The connections run in an unstructured task, so that they outlive the caller's cancellation.
         let connections = Task {
             await withDiscardingTaskGroup { group in
                 group.addTask { await self.endpoints.run() }
@@ -81,17 +83,18 @@ package final class Connections: Sendable {
         } while (try? await Task.sleep(for: interval.bounded)) != nil
     }
 
-    /// The time for calls that the client makes by itself.
+    /// The timeout of the calls that the client makes in the background.
     var backgroundTimeout: Duration { max(configuration.timeout, configuration.keepaliveTimeout, .seconds(1)) }
 
     var canLogIn: Bool { if case .password = configuration.credentials { true } else { false } }
 
-    /// A signed token carries its auth revision, so one that the client was given stays stale.
+    /// Whether the client was configured with a token. A signed token carries its auth revision, so such a token cannot
+    /// recover from going stale.
     private var hasFixedToken: Bool { if case .token = configuration.credentials { true } else { false } }
 
-    /// Makes attempts until one succeeds, one fails for good, or the time is over.
-    /// - Parameter firstLimit: for the first attempt of a call that a member can lose while it serves others, if there
-    ///   are other endpoints. It doubles after each attempt that has used it up.
+    /// Runs `body` with new attempts until one succeeds, one fails permanently, or the timeout expires.
+    /// - Parameter firstLimit: the timeout of the first attempt, for a call that a member can lose while it serves
+    ///   other calls. It applies only if there are other endpoints, and doubles after each attempt that times out.
     func attempting<Result>(
         _ kind: CallKind, within timeout: Duration, at pinned: Endpoint?, isAnonymous: Bool = false,
         firstLimit: Duration? = nil, isUrgent: Bool = false,
@@ -119,7 +122,7 @@ package final class Connections: Sendable {
             let token = isAnonymous ? nil : try await identify(&metadata, for: kind, until: deadline)
             try Task.checkCancellation()
             if last != nil, !isAnonymous { telemetry.retries.increment() }
-            // In the end a member that is very slow is better than those that refuse.
+            // In the second half of the timeout, a very slow member is a better bet than members that refuse the call.
             let avoidsSilent: Bool = kind == .change || deadline - .now > timeout.bounded / 2
             let endpoint: Endpoint = pinned ?? successor.take() ?? endpoints.next(avoidsSilent: avoidsSilent)
             let attempt = Attempt(
@@ -131,13 +134,14 @@ package final class Connections: Sendable {
             let verdict: Verdict
             do {
                 let result = try await body(attempt)
-                // A member without a leader, or in quarantine, answers some calls, too. After a move, the response may
-                // be another member's.
+                // Only a call that needs a leader proves the endpoint healthy: a member without a leader, or in
+                // quarantine, answers other calls too. After a failover, the response may be another member's.
                 if kind.needsLeader, !hasMoved { endpoint.hasServed() }
                 return result
             } catch {
                 if let move = error as? Monitor<Endpoint>.Move {
-                    // A read that keeps each member from serving must not reach them all in a row.
+                    // The probe timeout grows, so that a read that stalls its member does not stall all members in
+                    // quick succession.
                     successor = move.successor
                     hasMoved = true
                     probeTimeout *= 3
@@ -145,11 +149,11 @@ package final class Connections: Sendable {
                 }
                 verdict = try classify(error, of: attempt, kind, token)
             }
-            // The last attempt may have had no time; the one before it knows why there was no other result.
+            // A timeout does not replace an earlier error, because the last attempt may simply have had no time left.
             if verdict.error.code != .timedOut || last == nil { last = verdict.error }
             if verdict.error.isOldAuthRevision, !hasFixedToken {
-                // Each change of a user or a role makes etcd's signed tokens stale. It also fails the calls that are
-                // under way, even those whose user a certificate names.
+                // Each change of a user or a role makes etcd's signed tokens stale. The change also fails the calls in
+                // flight, even those that authenticate with a certificate.
                 tokens.wasRefused(token)
                 let wait: Duration = Self.pauseAfterOldAuthRevision * Double.random(in: 0.5...1)
                 try await Task.sleep(until: min(deadline, .now + wait))
@@ -170,7 +174,8 @@ package final class Connections: Sendable {
         }
     }
 
-    /// - Throws: the call's error if there must be no further attempt.
+    /// Classifies the error of a failed attempt, and updates the health of its endpoint.
+    /// - Throws: the call's final error, if the call must not be retried.
     private func classify(_ error: any Error, of attempt: Attempt, _ kind: CallKind, _ token: Tokens.Token?) throws
         -> Verdict
     {
@@ -186,17 +191,18 @@ package final class Connections: Sendable {
             throw mayHaveChanged ? failure(ClientError(.cancelled, "the call was cancelled")) : CancellationError()
         }
         if lifetime.isStopped { throw failure(Lifetime.stopped) }
-        // Others are the caller's own.
+        // An error that is not from gRPC comes from the caller's own code, and is passed on unchanged.
         guard let status = RPCError(ofCall: error) else { throw error }
         var verdict = Verdict(status, from: endpoint.name)
-        // Authentication was off at the log-in, so the server has judged the call by the client's certificate.
+        // Without a token text, authentication was off at login, so the server checked the call against the client's
+        // certificate. A new login may succeed.
         if verdict.error.code == .permissionDenied, let token, token.text == nil { verdict.remedy = .newToken }
         if verdict.remedy == .anotherMember {
             if !endpoint.isSuspect {
                 logger.debug(
                     "avoiding an endpoint", metadata: ["endpoint": "\(endpoint.name)", "error": "\(verdict.error)"])
             }
-            // A stream has worked for most of its time.
+            // A stream that has delivered responses counts as failing only from now, not from its start.
             endpoint.hasFailed(callBegunAt: stage == .delivered ? .now : attempt.start, isSilent: verdict.isSilent)
             endpoints.warnIfAllFail(after: verdict.error)
             monitor.wake()
@@ -210,7 +216,8 @@ package final class Connections: Sendable {
         return verdict
     }
 
-    /// - Returns: the token, if the client can get another one.
+    /// Adds the client's token to `metadata`, logging in first if necessary.
+    /// - Returns: the token, if it came from a login and so can be replaced.
     private func identify(_ metadata: inout Metadata, for kind: CallKind, until deadline: ContinuousClock.Instant)
         async throws -> Tokens.Token?
     {
@@ -228,7 +235,7 @@ package final class Connections: Sendable {
         }
     }
 
-    /// - Returns: nil while authentication is off.
+    /// Logs in and returns the new token, or nil if authentication is off.
     private func logIn(_ user: String, _ password: String, within timeout: Duration) async throws -> String? {
         let request = Etcdserverpb_AuthenticateRequest.with {
             $0.name = user

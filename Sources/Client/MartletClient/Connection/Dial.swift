@@ -2,7 +2,8 @@ internal import GRPCCore
 internal import NIOCore
 internal import Synchronization
 
-/// One lookup of an endpoint's name, the race of its addresses (RFC 8305), and the link that has answered first.
+/// One attempt to connect to an endpoint. It looks up the endpoint's name, races the addresses against each other (RFC
+/// 8305), and keeps the link that answers first. Callers wait for the result with `client()`.
 final class Dial: Sendable {
     enum Outcome {
         case linked(Link, Link.Client)
@@ -15,9 +16,10 @@ final class Dial: Sendable {
         case due
     }
 
-    /// The head start of each address, which is Go's.
+    /// The delay before the next address is tried. Go uses the same value.
     private static let stagger: TimeAmount = .milliseconds(300)
-    /// While no address answers. The address of a pod that is gone loses packets, and its record changes later.
+    /// How often the name is looked up again while no address answers. The address of a deleted pod drops packets, and
+    /// its DNS record changes only later.
     private static let lookupInterval: TimeAmount = .seconds(1)
 
     let route: Route
@@ -33,12 +35,12 @@ final class Dial: Sendable {
         (events, sink) = AsyncStream<Event>.makeStream()
     }
 
-    /// Nil while it is in progress.
+    /// The result of the dial; nil while the dial is in progress.
     var outcome: Outcome? { decision.withLock { $0 } }
 
     var link: Link? { if case .linked(let link, _) = outcome { link } else { nil } }
 
-    /// Waits for the outcome.
+    /// Waits for the dial to finish, and returns the connection's gRPC client or throws the dial's error.
     func client() async throws -> Link.Client {
         while true {
             switch outcome {
@@ -49,10 +51,11 @@ final class Dial: Sendable {
         }
     }
 
-    /// Returns when its link has ended. NIO opens a socket on the thread that asks for it, so run it on the event loop.
+    /// Dials, and returns when the resulting link has closed. Run this on the event loop, because NIO opens a socket on
+    /// the calling thread.
     func run() async { await withDiscardingTaskGroup { await race(in: &$0) } }
 
-    /// Open calls finish, and those that wait for a connection fail.
+    /// Takes the dial out of use. Calls in flight finish, and calls that are waiting for a connection fail.
     func retire() {
         fail(RPCError(code: .unavailable, message: "the endpoint is no longer in use"))
         link?.retire()
@@ -77,13 +80,15 @@ final class Dial: Sendable {
                     Self.alternating(addresses).filter { address in !open.contains { $0.address == address } }[...]
             case .found(.failure(let error)):
                 failure = failure ?? (error, false)
-                // The name of a pod that is gone has no record until its successor has an address.
+                // A deleted pod's name has no DNS record until its replacement has an address, so the old addresses are
+                // stale.
                 if Route.isUnknownHost(error) { abortStale(&open, keeping: []) }
             case .ended(let link, let result):
                 guard open.contains(where: { $0 === link }) else { continue }
                 switch result {
                 case .success(let client): return decide(.linked(link, client))
-                // A server's refusal of a certificate says more than the failure of the name's other address.
+                // A server's error, such as a refused certificate, is more useful than a failure to reach another
+                // address, so it is kept.
                 case .failure(let error): if failure?.isOfServer != true { failure = (error, link.isAccepted) }
                 }
                 open.removeAll { $0 === link }
@@ -106,14 +111,15 @@ final class Dial: Sendable {
         fail(RPCError(code: .unavailable, message: "no address to connect to", cause: failure?.error))
     }
 
-    /// An address that the name has left may go to another cluster before its next SYN.
+    /// Aborts pending connections to addresses that the name no longer resolves to. Such an address may be reassigned
+    /// to another cluster before the next SYN is sent.
     private func abortStale(_ open: inout [Link], keeping addresses: [String]) {
         let stale: [Link] = open.filter { !$0.isAccepted && !addresses.contains($0.address) }
         for link in stale { link.abort() }
         open.removeAll { link in stale.contains { $0 === link } }
     }
 
-    /// Between IPv4 and IPv6, beginning with the family of the first.
+    /// Orders addresses so that IPv4 and IPv6 alternate, beginning with the family of the first address.
     private static func alternating(_ all: [String]) -> [String] {
         let ipv6 = all.filter { $0.contains(":") }
         let ipv4 = all.filter { !$0.contains(":") }

@@ -3,33 +3,35 @@ internal import GRPCCore
 internal import Logging
 internal import Synchronization
 
-/// The address of one member, whether it serves, and when it is dialled again.
+/// The address of one member, with its health and its current connection. An attempt gets the connection from
+/// `dialForCall()`, and its result is reported with `hasServed()` or `hasFailed(callBegunAt:isSilent:)`.
 final class Endpoint: MonitoredEndpoint {
-    /// What the client does for all its endpoints.
+    /// The callbacks from an endpoint to its client. All endpoints of a client share them.
     struct Hooks {
         /// Runs a dial until its link has ended.
         let run: @Sendable (Dial) -> Void
-        /// A connection that had worked has been lost.
+        /// Called when an established connection has been lost.
         let disconnected: @Sendable () -> Void
-        /// The endpoint of this name serves after it has failed.
+        /// Called with the endpoint's name when the endpoint serves again after a failure.
         let recovered: @Sendable (String) -> Void
     }
 
     private struct State {
         var dial: Dial
         var calls: Int = 0
-        /// When the first of the dials began that have brought no link.
+        /// When the current run of unsuccessful dials began.
         var diallingSince: ContinuousClock.Instant = .now
-        /// Keeps the clients of a member that has failed from dialling in step.
+        /// A random factor for the backoff, so that the clients of a failed member do not all redial at the same time.
         var jitter: Double = 1
-        /// When the first of the calls began that have failed since the last success.
+        /// The start time of the first call that has failed since the last success.
         var failingSince: ContinuousClock.Instant?
-        /// The last of them got no response.
+        /// Whether the last failed call got no response at all.
         var isSilent: Bool = false
         var isShutDown: Bool = false
     }
 
-    /// NIO traps when a connection has used up its 2^30 numbers for streams.
+    /// The number of calls after which a connection is replaced. NIO traps when a connection has used up its 2^30
+    /// stream IDs.
     private static let maxCallsOfLink: Int = 1 << 28
     /// The pause after a failed dial. It stays short, since a member that restarts is back within seconds.
     private static let backoff: ClosedRange<Duration> = .milliseconds(100)...(.seconds(1))
@@ -59,13 +61,14 @@ final class Endpoint: MonitoredEndpoint {
 
     func start() { hooks.run(dial) }
 
-    /// Open calls finish, and those that wait for a connection fail.
+    /// Takes the endpoint out of use. Calls in flight finish, and calls that are waiting for a connection fail.
     func shutDown() {
         state.withLock { $0.isShutDown = true }
         dial.retire()
     }
 
-    /// Only calls and probes cause dials. During the pause after a failed one they get its error at once.
+    /// Returns the dial for a call or a probe, starting a new one if needed; the endpoint never redials in the
+    /// background. During the backoff it returns the failed dial, so the call fails at once.
     func dialForCall() -> Dial {
         redial { state in
             state.calls += 1
@@ -80,14 +83,15 @@ final class Endpoint: MonitoredEndpoint {
         }
     }
 
-    /// It gets calls only when all others are suspect, too.
+    /// Whether the endpoint has failed since its last success. A suspect endpoint gets calls only when all other
+    /// endpoints are suspect too.
     var isSuspect: Bool { failingSince != nil }
 
     var failingSince: ContinuousClock.Instant? { state.withLock { $0.failingSince } }
 
     var timeUnreachable: Duration { state.withLock { $0.dial.link == nil ? .now - $0.diallingSince : .zero } }
 
-    /// A call is answered there, if only with a refusal.
+    /// Whether the endpoint is connected and answers calls, even if only with refusals.
     var isResponsive: Bool { state.withLock { !$0.isSilent && $0.dial.link?.connectedSince != nil } }
 
     func isReceiving(within time: Duration) -> Bool { dial.link?.isReceiving(within: time) ?? false }
@@ -100,7 +104,8 @@ final class Endpoint: MonitoredEndpoint {
         if hadFailed { hooks.recovered(name) }
     }
 
-    /// An endpoint that keeps failing is dialled anew: a balancer or its name may then lead to another member.
+    /// Records a failed call. An endpoint that keeps failing is redialled, because a load balancer or a new DNS lookup
+    /// may then lead to another member.
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool) {
         redial { state in
             let since = state.failingSince ?? start
@@ -111,7 +116,7 @@ final class Endpoint: MonitoredEndpoint {
         }
     }
 
-    /// - Returns: the dial to use from now on.
+    /// Starts a new dial if `isDue` returns true, and returns the dial to use from now on.
     @discardableResult private func redial(if isDue: (inout State) -> Bool) -> Dial {
         let (former, current) = state.withLock { state in
             let former = state.dial
@@ -124,14 +129,14 @@ final class Endpoint: MonitoredEndpoint {
         }
         if former !== current {
             hooks.run(current)
-            // A link that its server has ended still has to report its loss.
+            // Only a live link is retired: a link that the server has closed must still report the disconnection.
             if former.link?.connectedSince != nil { former.retire() }
         }
         return current
     }
 }
 
-/// Reads an endpoint in any of the spellings that a client takes.
+/// Parses an endpoint in any of the forms that the client accepts.
 package func endpointURL(_ name: String) throws(ClientError) -> ServerURL {
     var text: String = name
     if !name.contains("://") {
@@ -139,7 +144,7 @@ package func endpointURL(_ name: String) throws(ClientError) -> ServerURL {
         let isSocket: Bool = name.hasPrefix("unix:") || name.hasPrefix("unixs:")
         text = isSocket ? name.replacing(":", with: "://", maxReplacements: 1) : "http://\(name)"
     }
-    // Go's client ignores a path.
+    // The path of an HTTP URL is dropped, because etcd's Go client ignores it too.
     if text.lowercased().hasPrefix("http") {
         text = text.split(separator: "/", omittingEmptySubsequences: false).prefix(3).joined(separator: "/")
     }
@@ -147,7 +152,7 @@ package func endpointURL(_ name: String) throws(ClientError) -> ServerURL {
     do { return try ServerURL(text) } catch { throw ClientError(.configuration, "endpoint: \(error)") }
 }
 
-/// The text that says most: gRPC wraps errors in several of its own.
+/// Returns the text of the innermost error, which is the most informative: gRPC wraps errors in several of its own.
 func innermostCause(of error: any Error) -> String {
     switch error {
     case let error as RPCError: error.cause.map(innermostCause) ?? error.message

@@ -2,20 +2,21 @@ internal import GRPCCore
 internal import Logging
 internal import Synchronization
 
-/// The endpoints that a client was given, and those of the members that it has learnt of. Chooses one for each attempt.
+/// The client's configured endpoints, and those that it has discovered from the member list. `next(avoidsSilent:)`
+/// chooses one of them for each attempt.
 final class Endpoints: Sendable {
     private struct State {
-        /// Empty unless the client follows the membership.
+        /// The endpoints discovered from the member list; empty unless the client follows the membership.
         var members: [Endpoint] = []
         var turn: Int = .random(in: 0..<1 << 16)
     }
 
-    /// Whether the log's last word is that all endpoints fail.
+    /// Records whether "all endpoints fail" has been logged and no endpoint has recovered since.
     private final class Outage: Sendable {
         let isReported: Atomic<Bool> = Atomic(false)
     }
 
-    /// Longer than most elections.
+    /// How long all endpoints must fail before the client logs a warning. This is longer than most elections.
     private static let shortestOutage: Duration = .seconds(2)
 
     private let outage: Outage = Outage()
@@ -40,7 +41,7 @@ final class Endpoints: Sendable {
         for endpoint in given { endpoint.start() }
     }
 
-    /// Those that calls go to while all is well.
+    /// The endpoints that calls normally go to: the discovered ones, or the configured ones if none are discovered.
     var current: [Endpoint] { state.withLock { $0.members.isEmpty ? given : $0.members } }
 
     var hasChoice: Bool { given.count > 1 || all.count > 1 }
@@ -50,8 +51,10 @@ final class Endpoints: Sendable {
         return members + given.filter { own in !members.contains { $0 === own } }
     }
 
-    /// The given ones stand in when no member answers: members may advertise addresses that a client cannot reach.
-    /// - Parameter avoidsSilent: while all are suspect, as in an election, prefers those that refuse to one that hangs.
+    /// Chooses the endpoint for an attempt, round-robin. The configured endpoints are the fallback when no discovered
+    /// one answers, because members may advertise addresses that the client cannot reach.
+    /// - Parameter avoidsSilent: whether to prefer endpoints that refuse calls over those that hang, when all are
+    ///   suspect, as in an election.
     func next(avoidsSilent: Bool) -> Endpoint {
         let (turn, members) = state.withLock { state in
             state.turn = (state.turn &+ 1) & .max
@@ -65,7 +68,8 @@ final class Endpoints: Sendable {
         return usable[turn % usable.count]
     }
 
-    /// Warns once, until an endpoint has served again: mirrors and locks keep trying, and throw nothing.
+    /// Logs one warning for each outage of all endpoints. Mirrors and locks retry without throwing, so the outage would
+    /// otherwise be invisible.
     func warnIfAllFail(after error: ClientError) {
         let all = self.all
         let onset: ContinuousClock.Instant = .now - Self.shortestOutage
@@ -75,7 +79,7 @@ final class Endpoints: Sendable {
         logger.warning("all endpoints fail", metadata: ["endpoints": "\(all.map(\.name))", "error": "\(error)"])
     }
 
-    /// Keeps the connections until it is cancelled.
+    /// Runs the connections of all endpoints until the task is cancelled.
     func run() async {
         await withTaskCancellationHandler {
             await withDiscardingTaskGroup { group in
@@ -88,14 +92,14 @@ final class Endpoints: Sendable {
         }
     }
 
-    /// Called by one task at a time.
+    /// Replaces the discovered endpoints with `urls`. Only one task at a time may call this method.
     func follow(_ urls: [String]) {
         let known = all
         let members = Set(urls).sorted().compactMap { url -> Endpoint? in
             if let same = known.first(where: { $0.name == url }) { return same }
             do {
                 let endpoint = try make(url)
-                // A client that was given TLS alone never sends its password in the clear.
+                // A client that was configured with only TLS endpoints must never send its password in the clear.
                 guard endpoint.isSecure || given.contains(where: { !$0.isSecure }) else { return nil }
                 // Members advertise `localhost` by default, which on another machine may be another cluster.
                 guard !endpoint.isLocal || given.contains(where: \.isLocal) else { return nil }

@@ -1,16 +1,18 @@
 package import NIOCore
 
-/// Keeps from NIO's HTTP/2 what a sound gRPC server sends and NIO takes for an attack, on which it ends the connection.
-/// grpc-swift has no settings for these limits:
+/// Hides from NIO's HTTP/2 handler the frames that a healthy gRPC server sends but that NIO treats as an attack,
+/// closing the connection. grpc-swift has no settings for these limits of NIO:
 ///
-/// - 200 pings in 30 s. A server in Go answers each request with one, to measure the link.
-/// - 200 resets in 10 s. Such a server resets a stream whose end it has not read when it answers.
-/// - A frame on a stream that the client has reset, unless that is among the last 32. Cancelling many calls does that.
+/// - 200 pings in 30 s. A Go server sends a ping for each request, to measure the link.
+/// - 200 resets in 10 s. A Go server resets a stream if it answers before it has read the end of the request.
+/// - A frame on a stream that the client has reset, unless the stream is among the last 32 that were reset. Cancelling
+///   many calls causes such frames.
 ///
-/// It also keeps GOAWAY. After one, NIO ends the connection for any stream that has yet to be opened, and with it the
-/// calls that the server would finish.
+/// The filter also hides GOAWAY. After a GOAWAY, NIO closes the connection if any stream has yet to be opened, which
+/// would also fail the calls that the server is about to finish.
 ///
-/// It reads only the heads of frames (RFC 9113 section 4.1), in both directions of a client's connection.
+/// The filter parses only frame headers (RFC 9113 section 4.1). Pass it all bytes of a client's connection, through
+/// `sent` and `received`.
 package struct FrameFilter {
     private enum Kind: UInt8 { case data = 0, headers = 1, reset = 3, ping = 6, goAway = 7, continuation = 9 }
 
@@ -37,33 +39,33 @@ package struct FrameFilter {
         var isContinued: Bool { (kind == .headers || kind == .continuation) && flags & 4 == 0 }
     }
 
-    /// HTTP/2's default, which the client does not raise.
+    /// The largest frame that the client accepts. This is HTTP/2's default, which the client does not raise.
     package static let maxFrameBytes: Int = 1 << 14
     private static let prefaceBytes: Int = 24
 
     /// The streams on which a response may still come.
     private var open: Set<UInt32> = []
     private var lastReset: UInt32?
-    /// What is left of the outgoing frame whose head has been read.
+    /// The number of outgoing bytes to skip before the next frame header.
     private var unsent: Int = prefaceBytes
     private var outgoingHead: ByteBuffer = ByteBuffer()
-    /// The beginning of an incoming frame.
+    /// The bytes of an incoming frame that has not fully arrived.
     private var incoming: ByteBuffer = ByteBuffer()
-    /// The stream as which the continuations of a block of headers pass.
+    /// The stream ID to put on CONTINUATION frames, so that they match the preceding HEADERS frame as NIO saw it.
     private var continued: UInt32?
-    /// The server does not speak HTTP/2, which NIO will report.
+    /// Whether the server does not speak HTTP/2. All bytes then pass unfiltered, and NIO reports the error.
     private var isForeign: Bool = false
     package private(set) var hasReceivedFrame: Bool = false
     /// The highest stream that the client has opened.
     package private(set) var lastOpened: UInt32 = 0
-    /// The highest stream that the server may still take; nil before a GOAWAY.
+    /// The highest stream ID that the server may still accept, according to its GOAWAY; nil before a GOAWAY.
     package private(set) var lastTaken: UInt32?
 
     package init() {}
 
     package var hasCalls: Bool { !open.isEmpty }
 
-    /// The rest of a frame has yet to arrive.
+    /// Whether an incoming frame has arrived only in part.
     var isInsideFrame: Bool { incoming.readableBytes > 0 }
 
     package mutating func sent(_ bytes: ByteBuffer) {
@@ -88,8 +90,8 @@ package struct FrameFilter {
         }
     }
 
-    /// - Parameter answers: gets the frames that answer the server's pings.
-    /// - Returns: whole frames for NIO.
+    /// Filters bytes from the server, and returns the complete frames to pass on to NIO.
+    /// - Parameter answers: receives the acknowledgements of the server's pings, which the caller must send.
     package mutating func received(_ bytes: ByteBuffer, answers: inout ByteBuffer) -> ByteBuffer {
         if isForeign { return bytes }
         if incoming.readableBytes == 0 { incoming = bytes } else { incoming.writeImmutableBuffer(bytes) }
@@ -105,7 +107,7 @@ package struct FrameFilter {
             hasReceivedFrame = true
             take(frame, head, passed: &passed, answers: &answers)
         }
-        // A copy of the rest lets the channel use its buffer again.
+        // Copying the incomplete frame lets the channel reuse its read buffer.
         incoming = incoming.readableBytes == 0 ? ByteBuffer() : ByteBuffer(buffer: incoming)
         return passed
     }
@@ -118,7 +120,8 @@ package struct FrameFilter {
             answers.writeImmutableBuffer(Self.ping(data, isAnswer: true))
             return
         case .reset: guard open.remove(stream) != nil else { return }
-        // Such a frame still counts for flow control and the table of headers. NIO does that for a recent reset.
+        // A frame on a closed stream still counts for flow control and the HPACK table. NIO accounts for it if the
+        // stream was reset recently, so the frame is relabelled with the last reset stream.
         case .data, .headers: if stream != 0, !open.contains(stream) { stream = lastReset ?? stream }
         case .continuation: stream = continued ?? stream
         case .goAway where stream == 0:

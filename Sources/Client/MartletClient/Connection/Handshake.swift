@@ -14,8 +14,8 @@ package import NIOCore
 package typealias Handshake = @Sendable (_ channel: any Channel, _ host: String) throws -> Void
 
 extension EtcdClient.TLS {
-    /// A renewed certificate is shown from the next connection on.
-    /// - Parameter protocols: those offered by ALPN.
+    /// Returns a function that adds TLS to a new connection. Each new connection picks up renewed certificates.
+    /// - Parameter protocols: the protocols to offer by ALPN.
     package func handshake(offering protocols: [String], logger: Logger) throws(ClientError) -> Handshake {
         guard (certificateFile == nil) == (keyFile == nil) else {
             throw ClientError(.configuration, "a client's certificate and its key go together")
@@ -29,14 +29,14 @@ extension EtcdClient.TLS {
         }
     }
 
-    /// What is in memory has the name of its property.
+    /// The paths of the PEM files. PEM text in memory gets the name of its property as a pseudo-path.
     private var paths: (authorities: String?, certificate: String?, key: String?) {
         let own: String? = identity.map { _ in "TLS.identity" }
         let authorities: String? = trustedAuthorities.map { _ in "TLS.trustedAuthorities" }
         return (authorities ?? trustedAuthoritiesFile, own ?? certificateFile, own ?? keyFile)
     }
 
-    /// Nil for a file.
+    /// Returns the in-memory PEM text for a pseudo-path, or nil if `path` names a real file.
     private func text(at path: String) -> [UInt8]? {
         (path == paths.authorities ? trustedAuthorities : path == paths.key ? identity : nil).map {
             Array($0.text().utf8)
@@ -44,9 +44,10 @@ extension EtcdClient.TLS {
     }
 
     #if os(Linux)
-        /// By Go's rules, as in the server: runbooks trust an intermediate authority, or the server's own certificate.
+        /// Loads TLS settings that verify certificates by Go's rules, as the server does. Operators' runbooks rely on
+        /// trusting an intermediate authority, or the server's own certificate.
         private func load(_ protocols: [String], _ logger: Logger) throws -> Handshake {
-            // To the server's code an empty path is none, which would trust the system's authorities.
+            // `TLSSettings` treats an empty path as unset, which would silently trust the system's authorities.
             guard ![trustedAuthoritiesFile, certificateFile, keyFile].contains("") else {
                 throw ClientError(.configuration, "a path is empty")
             }
@@ -77,7 +78,8 @@ extension EtcdClient.TLS {
                     logger.warning(
                         "cannot reload TLS files; the former ones stay in use", metadata: ["error": "\(error)"])
                 }
-                // Without a name, the certificate must have the socket's address. Go's servers refuse a final dot.
+                // Without a server name, the certificate must match the socket's IP address. A trailing dot is removed,
+                // because Go servers refuse it.
                 let bare = host.hasSuffix(".") ? String(host.dropLast()) : host
                 let name = IPAddress.isValid(bare) ? nil : bare
                 try channel.pipeline.syncOperations.addHandler(
@@ -85,7 +87,8 @@ extension EtcdClient.TLS {
             }
         }
 
-        /// BoringSSL's own algorithms lack Ed25519, and P-521, which the certificates of etcd's `--auto-tls` have.
+        /// Builds a TLS context with explicit algorithms. BoringSSL's defaults lack Ed25519, and also P-521, which the
+        /// certificates of etcd's `--auto-tls` use.
         private func context(_ protocols: [String]) throws -> NIOSSLContext {
             var tls = TLSConfiguration.makeClientConfiguration()
             tls.minimumTLSVersion = .tlsv12

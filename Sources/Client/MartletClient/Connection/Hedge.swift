@@ -1,8 +1,8 @@
 internal import NIOCore
 internal import Synchronization
 
-/// The attempts of one call that run side by side; the first response counts. A member that the call has left may
-/// still be the first to answer, so a move never makes a call slower.
+/// Lets the attempts of one call run concurrently, and delivers the first response. The member that a call has failed
+/// over from may still answer first, so a failover never makes a call slower.
 final class Hedge: Sendable {
     private struct State {
         var response: [UInt8]?
@@ -12,7 +12,7 @@ final class Hedge: Sendable {
 
     private let state: Mutex<State> = Mutex(State())
 
-    /// The promise of the newest attempt gets the response of any.
+    /// Registers the promise of the newest attempt. A response to any of the call's attempts fulfils that promise.
     func add(_ promise: EventLoopPromise<[UInt8]>) {
         let response: [UInt8]? = state.withLock { state in
             state.newest = promise
@@ -28,7 +28,7 @@ final class Hedge: Sendable {
         }?.succeed(response)
     }
 
-    /// Lets an exchange run until the call ends.
+    /// Keeps an earlier attempt's exchange running until the whole call ends.
     func keep(_ exchange: Task<Void, Never>) { state.withLock { $0.left.append(exchange) } }
 
     func end() { for exchange in state.withLock({ $0.left }) { exchange.cancel() } }

@@ -2,7 +2,8 @@ internal import NIOCore
 internal import NIOHTTP2
 internal import NIOSSL
 
-/// Ends a connection that has gone silent, has never spoken, or has drained. It stands between TLS and HTTP/2.
+/// A channel handler between TLS and HTTP/2 that closes a connection when the server goes silent, when the server never
+/// sends a first frame, or when the connection has drained.
 ///
 /// grpc-swift's own keepalive stops for good when the last call ends, unless it may ping without calls, for which etcd
 /// ends the connection.
@@ -18,7 +19,7 @@ final class Keepalive: ChannelDuplexHandler {
         var description: String { "the member does not answer on its connection" }
     }
 
-    /// Answers to pings that may wait for a server that does not read.
+    /// The limit on ping acknowledgements that are buffered for a server that does not read.
     private static let maxWaitingAnswerBytes: Int = 1 << 14
 
     private let interval: TimeAmount?
@@ -27,9 +28,9 @@ final class Keepalive: ChannelDuplexHandler {
     private let report: (Event) -> Void
     private var filter: FrameFilter = FrameFilter()
     private var lastRead: NIODeadline = .now()
-    /// Something must be read before the timer fires.
+    /// Whether the connection is aborted unless a frame arrives before the timer fires.
     private var awaitsAnswer: Bool = true
-    /// Nil while there are no calls.
+    /// The timer for the next keepalive check; nil while there are no calls.
     private var timer: Scheduled<Void>?
     private var waitingAnswerBytes: Int = 0
     private var needsFlush: Bool = false
@@ -38,7 +39,7 @@ final class Keepalive: ChannelDuplexHandler {
     private var firstError: (any Error)?
     private var context: ChannelHandlerContext?
     private var streams: [ObjectIdentifier: CallStream] = [:]
-    /// It takes no new calls, and closes after the last one.
+    /// Whether the connection accepts no new calls, and closes when its last call ends.
     private(set) var isDraining: Bool = false
 
     init(_ configuration: EtcdClient.Configuration, report: @escaping (Event) -> Void) {
@@ -111,7 +112,8 @@ final class Keepalive: ChannelDuplexHandler {
         context.write(data, promise: promise)
     }
 
-    /// After the other calls that are ready on this loop have written, too: one system call serves them all.
+    /// Defers the flush until the other ready calls on this event loop have written, so one system call serves them
+    /// all.
     func flush(context: ChannelHandlerContext) {
         guard !needsFlush else { return }
         needsFlush = true
@@ -149,7 +151,7 @@ final class Keepalive: ChannelDuplexHandler {
 
     func abort() {
         guard let context else { return }
-        // TLS would wait for the other side to confirm the end.
+        // The close bypasses the TLS handler, which would wait for the server to confirm the shutdown.
         let socket = try? context.pipeline.syncOperations.context(handlerType: NIOSSLClientHandler.self)
         firstError = firstError ?? Silence()
         (socket ?? context).close(promise: nil)
@@ -164,17 +166,19 @@ final class Keepalive: ChannelDuplexHandler {
         closeIfDrained()
     }
 
-    /// Whether streams that have numbers still wait to be opened, after a GOAWAY. The answer to a ping would overtake
-    /// them and make the server name its last stream, and Martlet before 0.5.0 serves those that follow in the
-    /// same read.
+    /// Whether a GOAWAY has arrived while streams that have IDs are still waiting to be opened.
+    ///
+    /// Pings go unanswered in this state. The acknowledgement would overtake those streams and make the server announce
+    /// its last stream ID, yet Martlet before 0.5.0 still serves later streams that arrive in the same read.
     private var hasUnopenedStreamsAfterGoAway: Bool {
         filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }
 
-    /// Whether NIO still keeps the first frames of a stream, for the server's limit or a full socket.
+    /// Whether NIO still buffers the first frames of a stream, because of the server's stream limit or a full socket.
     func holdsBack(_ stream: UInt32) -> Bool { stream > filter.lastOpened && !isClosed }
 
-    /// False for a stream above that of a GOAWAY, and for one whose first frame has not left before the end.
+    /// Whether the server may have accepted a stream. It has not if the ID is above the last ID of its GOAWAY, or if
+    /// the connection closed before the stream's first frame was sent.
     func mayHaveTaken(_ stream: UInt32) -> Bool {
         stream <= filter.lastTaken ?? .max && (stream <= filter.lastOpened || !isClosed)
     }
@@ -182,7 +186,7 @@ final class Keepalive: ChannelDuplexHandler {
     func drain() {
         isDraining = true
         report(.draining)
-        // The newest first: the end of an open stream lets NIO open one that waits.
+        // The newest streams are refused first, because ending an open stream lets NIO open a waiting one.
         for stream in streams.values.sorted(by: { $0.number ?? .max > $1.number ?? .max }) { stream.refuseIfUntaken() }
         closeIfDrained()
     }
@@ -191,11 +195,11 @@ final class Keepalive: ChannelDuplexHandler {
 }
 
 extension EtcdClient.Configuration {
-    /// The time for a new connection's first answer. Without keepalive it is Go's.
+    /// How long a new connection may wait for the server's first frame. Without keepalive, this is Go's 20 seconds.
     var connectTimeout: Duration { keepaliveInterval.map { $0.bounded + keepaliveTimeout.bounded } ?? .seconds(20) }
 }
 
 extension Duration {
-    /// Not negative, and short enough to be added to an instant.
+    /// This duration, clamped so that it is not negative and can be added to an instant without overflow.
     var bounded: Duration { max(.zero, min(self, .seconds(1 << 30))) }
 }

@@ -1,7 +1,7 @@
 internal import Synchronization
 
-/// The phases of a client. Between the end of its task and its own, it serves the holders of leases until they are
-/// done.
+/// Tracks whether a client is running, stopping or stopped. After the client's task is cancelled, the client keeps
+/// serving the holders of leases until all of them have returned.
 final class Lifetime: Sendable {
     private enum Phase { case made, running, stopping, stopped }
 
@@ -18,7 +18,7 @@ final class Lifetime: Sendable {
 
     var isStopped: Bool { state.withLock { $0.phase == .stopped } }
 
-    /// - Returns: false if it has run before.
+    /// Marks the client as running. Returns false if the client has been run before.
     func begin() -> Bool {
         state.withLock { state in
             guard state.phase == .made else { return false }
@@ -27,7 +27,7 @@ final class Lifetime: Sendable {
         }
     }
 
-    /// The client does not stop before `body` has returned.
+    /// Runs `body` as a lease holder: the client does not stop before `body` has returned.
     func holding<Result>(_ body: () async throws -> Result) async throws -> Result {
         try state.withLock { state in
             guard state.phase == .made || state.phase == .running else { throw Self.stopped }
@@ -37,13 +37,13 @@ final class Lifetime: Sendable {
         return try await body()
     }
 
-    /// Throws when the holders are to end.
+    /// Waits until the client begins to stop, and then throws, so that the lease holders are cancelled.
     @Sendable func awaitStopping() async throws -> Never {
         try await stopping.wait()
         throw Self.stopped
     }
 
-    /// Tells the holders to end, and waits for them.
+    /// Signals the lease holders to finish, and waits until they have returned.
     func stop() async throws {
         change { $0.phase = .stopping }
         stopping.open()
@@ -60,9 +60,9 @@ final class Lifetime: Sendable {
     }
 }
 
-/// Lets tasks wait for something that happens once.
+/// A one-time event that tasks can wait for: `wait()` returns once `open()` has been called.
 final class Latch: Sendable {
-    /// Nil once it is open.
+    /// The tasks that are waiting; nil once the latch is open.
     private let waiters: Mutex<[Int: AsyncStream<Void>.Continuation]?> = Mutex([:])
     private let count: Atomic<Int> = Atomic(0)
 

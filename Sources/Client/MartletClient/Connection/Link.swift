@@ -3,8 +3,9 @@ internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCore
 internal import Synchronization
 
-/// One connection to one literal address. grpc-swift only makes calls on it: its own channel would connect again
-/// without a new lookup, to an address that may be another cluster's by then.
+/// One HTTP/2 connection to one resolved address. The link opens the connection itself, and grpc-swift only makes calls
+/// on it. grpc-swift's own channel would reconnect without a new DNS lookup, to an address that may belong to another
+/// cluster by then.
 final class Link: Sendable {
     typealias Transport = HTTP2ClientTransport.WrappedChannel
 
@@ -15,11 +16,11 @@ final class Link: Sendable {
 
     private struct State {
         var channel: (any Channel)?
-        /// The other side has accepted the TCP connection.
+        /// Whether the other side has accepted the TCP connection.
         var isAccepted: Bool = false
-        /// When the server's first frame came; nil before, and once the link takes no new calls.
+        /// When the server's first frame arrived; nil before that, and again once the link accepts no new calls.
         var connected: ContinuousClock.Instant?
-        /// When a read last ended inside a frame.
+        /// The last time that a read ended in the middle of a frame, which shows that a large response is arriving.
         var receiving: ContinuousClock.Instant?
         var isRetired: Bool = false
     }
@@ -42,7 +43,7 @@ final class Link: Sendable {
 
     var isAccepted: Bool { state.withLock { $0.isAccepted } }
 
-    /// Nil unless it takes new calls.
+    /// When the link was established; nil unless the link accepts new calls.
     var connectedSince: ContinuousClock.Instant? { state.withLock { $0.isRetired ? nil : $0.connected } }
 
     /// Whether responses have lately arrived in pieces, as large ones do.
@@ -50,7 +51,7 @@ final class Link: Sendable {
         state.withLock { $0.receiving }.map { .now - $0 < time } ?? false
     }
 
-    /// Returns when the connection has ended.
+    /// Connects, and returns when the connection has closed.
     /// - Parameter report: called once, when the server has answered or the attempt has failed.
     func run(report: @escaping @Sendable (Result<Client, any Error>) -> Void) async {
         let answered: EventLoopPromise<Void> = route.executor.loop.makePromise()
@@ -71,7 +72,8 @@ final class Link: Sendable {
         }
     }
 
-    /// Open calls finish. grpc-swift's own graceful shutdown would forget the calls that wait for its first frame.
+    /// Closes the link once its calls in flight have finished. grpc-swift's own graceful shutdown is not used, because
+    /// it would lose the calls that are waiting for the connection's first frame.
     func retire() { end { $0.drain() } }
 
     func abort() { end { $0.abort() } }
@@ -88,7 +90,7 @@ final class Link: Sendable {
     private var settings: Transport.Config {
         .defaults { settings in
             settings.connection.keepalive = nil
-            // Its timer would delay each lone call.
+            // Flush coalescing is off, because its timer would delay every call that is sent alone.
             settings.connection.flushCoalescing = nil
             settings.http2.authority = route.authority
             settings.http2.maxFrameSize = FrameFilter.maxFrameBytes

@@ -1,12 +1,12 @@
 package import NIOCore
 internal import Synchronization
 
-/// Runs the tasks of calls on an event loop, in slices.
+/// A task executor that runs the client's calls on an event loop, in time slices.
 ///
-/// NIO reads no socket while its queue has tasks. Calls that are cancelled wait for no socket, so a flood of them would
-/// keep every response unread. After each slice the jobs pause, and the loop's queue runs empty.
+/// NIO reads no socket while its task queue is not empty. Cancelled calls never wait for a socket, so a flood of them
+/// would keep every response unread. The executor therefore pauses after each slice, which lets the queue run empty.
 package final class LoopExecutor: TaskExecutor {
-    /// Runs its jobs ahead of those that wait for a slice.
+    /// An executor on the same event loop whose jobs run ahead of the jobs that are waiting for a time slice.
     final class Urgent: TaskExecutor {
         private let loop: any EventLoop
 
@@ -21,7 +21,7 @@ package final class LoopExecutor: TaskExecutor {
     private struct State {
         var jobs: CircularBuffer<UnownedJob> = CircularBuffer()
         var isScheduled: Bool = false
-        /// Of the slice.
+        /// The time that jobs have used of the current slice.
         var used: TimeAmount = .zero
     }
 
@@ -31,7 +31,8 @@ package final class LoopExecutor: TaskExecutor {
 
     private static let slice: TimeAmount = .milliseconds(2)
     private static let pause: TimeAmount = .microseconds(100)
-    /// A loop has one executor at a time: two would fill each other's pauses. It ends with the last client there.
+    /// The live executors, at most one for each event loop: two would fill each other's pauses. The references are
+    /// weak, so an executor is freed with the last client on its loop.
     private static let all: Mutex<[Reference]> = Mutex([])
 
     let loop: any EventLoop
@@ -76,7 +77,7 @@ package final class LoopExecutor: TaskExecutor {
                 state.used = .zero
                 return (nil, true)
             }
-            // Behind what the jobs have left on the loop, such as a flush.
+            // The pause starts only after the work that the jobs have queued on the loop, such as a flush.
             if isOver { loop.execute { self.loop.scheduleTask(in: Self.pause) { self.run() } } }
             guard let job else { return }
             job.runSynchronously(on: asUnownedTaskExecutor())

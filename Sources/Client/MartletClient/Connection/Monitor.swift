@@ -1,47 +1,48 @@
 internal import Synchronization
 
-/// What `Monitor` asks of an endpoint, and tells it.
+/// The view of an endpoint that `Monitor` needs in order to read its health and to report its failures.
 package protocol MonitoredEndpoint: AnyObject, Sendable {
     var isSuspect: Bool { get }
-    /// For how long all dials have failed.
+    /// How long all dials to the endpoint have been failing.
     var timeUnreachable: Duration { get }
     func isReceiving(within time: Duration) -> Bool
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool)
 }
 
-/// Tells a member that does not serve from a call that is slow, and moves calls away from the first.
+/// Distinguishes an unhealthy member from a call that is merely slow, and fails calls over from unhealthy members.
+/// Attempts register with `begin` and `end`.
 ///
-/// 1. A call that is overdue makes its member get a probe. While that is answered, the call is slow, and stays.
-/// 2. If it is not, the other members get probes. Calls move only to one that has answered a later probe much sooner,
-///    so none moves while all members are slow or have the same trouble.
-/// 3. An endpoint has one probe open at a time, however many calls wait.
-/// 4. The monitor has no timer while no call waits and no endpoint is suspect.
+/// 1. When a call is overdue, its member is probed. If the probe succeeds, the call is merely slow, and stays.
+/// 2. Otherwise the other members are probed. Calls move only to a member that has answered a later probe much sooner,
+///    so no call moves while all members are slow or have the same problem.
+/// 3. An endpoint has at most one probe in flight, however many calls are waiting.
+/// 4. The monitor has no timer while no call is waiting and no endpoint is suspect.
 package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private typealias Instant = ContinuousClock.Instant
 
-    /// A call that is open at a member.
+    /// The monitor's record of a call that is in flight at a member.
     private struct Call {
         let endpoint: Endpoint
         let kind: CallKind
-        /// How long it waits before the probe, and then for the probe.
+        /// How long the call waits before its member is probed, and then how long it waits for the probe's answer.
         let probeTimeout: Duration
-        /// Nil for a stream that expects no response now.
+        /// When the call began to wait for a response; nil for a stream that currently expects none.
         var since: Instant?
-        /// The cluster's term when the call began, or the first one that the client has learnt since; 0 until then.
+        /// The raft term when the call began. If the client knew no term then, this is 0 until it learns the first one.
         var term: UInt64
-        /// Ends the attempt. Never called for a `change`.
+        /// Ends the attempt so that the call fails over. It is never called for a call of the kind `change`.
         let leave: @Sendable (Move) -> Void
     }
 
-    /// Ends an attempt whose call is to go on at `successor`.
+    /// The error that ends an attempt when its call should be retried at the endpoint `successor`.
     package struct Move: Error {
         package let successor: Endpoint
     }
 
     package enum Answer: Equatable, Sendable {
-        /// The term is 0 if the member has not told it.
+        /// The member serves linearizable reads. The term is 0 if its responses contained none.
         case serves(term: UInt64)
-        /// The member runs, and may serve calls that need no leader.
+        /// The member refused the probe, but it is running and may serve calls that need no leader.
         case refuses
         case fails
     }
@@ -49,7 +50,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private struct Probes {
         var open: Instant?
         var last: (sent: Instant, ended: Instant, answer: Answer)?
-        /// The start of a call that was cancelled without a response. Callers with timers of their own leave those.
+        /// The start time of a call that was cancelled before it got a response. Callers that enforce their own
+        /// timeouts abandon calls in this way.
         var abandoned: Instant?
     }
 
@@ -58,7 +60,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         var probes: [ObjectIdentifier: Probes] = [:]
         /// The newest term that a response has shown; 0 before the first.
         var term: UInt64 = 0
-        /// Nil unless the monitor runs.
+        /// The function that starts a probe; nil while the monitor is not running.
         var sendProbe: (@Sendable (Endpoint) -> Void)?
         var timer: ClockTimer?
 
@@ -68,7 +70,7 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         }
     }
 
-    /// What one look at the calls has decided.
+    /// The actions that one pass over the calls has decided on. They are carried out after the lock is released.
     private struct Review {
         let now: Instant
         var probes: [Endpoint] = []
@@ -78,10 +80,12 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
 
     private static var tick: Duration { .milliseconds(50) }
     private static var maxProbeTimeout: Duration { .milliseconds(500) }
-    /// A stream that has to move interrupts all its watches.
+    /// How long a probe may go unanswered before idle streams fail over. This timeout is longer than that of calls,
+    /// because moving a stream interrupts all its watches.
     private static var idleStreamProbeTimeout: Duration { .seconds(2) }
 
-    /// For a suspect endpoint. It grows, because each probe of a member that was retired costs a lookup.
+    /// Returns the interval between probes of a suspect endpoint. The interval grows while the endpoint is unreachable,
+    /// because each probe of a decommissioned member costs a DNS lookup.
     private static func probeInterval(of endpoint: Endpoint) -> Duration {
         min(max(.seconds(1), endpoint.timeUnreachable / 10), .seconds(30))
     }
@@ -95,10 +99,12 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         self.endpoints = endpoints
     }
 
-    /// Leaves a call that has to move more than half of its time.
+    /// Returns the probe timeout for a call, short enough that the call has more than half of its time left after a
+    /// failover.
     static func probeTimeout(within timeout: Duration) -> Duration { max(tick, min(timeout / 6, maxProbeTimeout)) }
 
-    /// - Parameter sendProbe: begins a probe, whose answer goes to `record`.
+    /// Starts the monitor.
+    /// - Parameter sendProbe: starts a probe of an endpoint, and must report the answer to `record`.
     package func start(sendProbe: @escaping @Sendable (Endpoint) -> Void) { change { $0.sendProbe = sendProbe } }
 
     package func stop() {
@@ -133,12 +139,13 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         }
     }
 
-    /// Takes the term of any response. Probes alone would make an old election look as recent as the probe.
+    /// Records the raft term of any response. If only probes reported terms, an old election would look as recent as
+    /// the probe.
     package func observe(term: UInt64) { state.withLock { if term > $0.term { Self.learn(term, &$0) } } }
 
     var knowsTerm: Bool { state.withLock { $0.term != 0 } }
 
-    /// An endpoint has become suspect.
+    /// Starts the monitor's timer if it is not running. Call this when an endpoint has become suspect.
     package func wake() { change { _ in } }
 
     private static func learn(_ term: UInt64, _ state: inout State) {
@@ -181,11 +188,13 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         for endpoint in review.probes { sendProbe?(endpoint) }
     }
 
-    /// - Returns: the time until the next look; nil if there is nothing to look at.
+    /// Examines all endpoints, and collects the resulting actions in `review`.
+    /// - Returns: the time until the next pass, or nil if there is nothing to monitor.
     private func look(at state: inout State, _ review: inout Review) -> Duration? {
         let all: [Endpoint] = endpoints()
         state.probes = state.probes.filter { id, _ in all.contains { ObjectIdentifier($0) == id } }
-        // Changes stay with members that refuse them, so only a probe finds another one that has returned.
+        // While all endpoints are suspect, writes keep going to members that refuse them. Only a probe can then find a
+        // member that has come back, so probes do not back off.
         let isRefused: Bool = all.allSatisfy(\.isSuspect) && all.contains { $0.timeUnreachable == .zero }
         for endpoint in all where all.count > 1 {
             let pause: Duration = isRefused ? .seconds(1) : Self.probeInterval(of: endpoint)
@@ -216,7 +225,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         let isAbandoned: Bool = own.abandoned.map { now - $0 >= Self.maxProbeTimeout } ?? false
         guard isAbandoned || !overdue.isEmpty else { return }
         let probeTimeout: Duration = overdue.values.reduce(Self.maxProbeTimeout) { min($0, $1.probeTimeout) }
-        // On a slow link the answer to a probe would wait behind the response that is arriving.
+        // No probe is sent while a large response is arriving: on a slow link, its answer would queue behind that
+        // response.
         guard !endpoint.isReceiving(within: probeTimeout * 3) else { return }
         probe(endpoint, after: probeTimeout, &state, &review)
 
@@ -240,7 +250,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         var term: UInt64 = 0
         if case .serves(let found)? = own.last?.answer { term = found }
         for (id, call) in overdue where call.kind != .change {
-            // A proposal that went to the former leader is lost, and etcd waits seven seconds for it.
+            // A call from an earlier term is retried: a proposal that went to the former leader is lost, and etcd would
+            // wait seven seconds for it.
             let isLost: Bool = call.kind == .idempotent && trouble == nil && call.term != 0 && call.term < term
             guard let successor = serving ?? (call.kind == .local ? running : isLost ? endpoint : nil) else { continue }
             state.calls[id] = nil

@@ -1,6 +1,7 @@
 internal import MartletEtcdProto
 
-/// The responses to a program's usual calls. `Monitor` learns the cluster's term from their headers.
+/// A response with etcd's standard header, from which `Monitor` learns the raft term. The responses of the common calls
+/// conform.
 protocol ResponseWithHeader {
     var header: Etcdserverpb_ResponseHeader { get }
 }

@@ -10,8 +10,8 @@ internal import NIOPosix
     internal import MartletPOSIX
 #endif
 
-/// What all connections to one endpoint have in common. The certificate's check, SNI and `:authority` take the
-/// endpoint's name, whichever address is dialled.
+/// The settings that all connections to one endpoint share: its URL, TLS, forward proxy and event loop. Certificate
+/// verification, SNI and `:authority` use the endpoint's name, whichever address is dialled.
 struct Route: Sendable {
     let configuration: EtcdClient.Configuration
     let executor: LoopExecutor
@@ -41,7 +41,7 @@ struct Route: Sendable {
 
     var isSecure: Bool { handshake != nil }
 
-    /// The member, or the forward proxy before it.
+    /// The host and port to connect to: the forward proxy's if there is one, and otherwise the member's.
     private var target: (host: String, port: Int) {
         #if os(Linux)
             if let proxy { return (proxy.host, proxy.port) }
@@ -52,7 +52,7 @@ struct Route: Sendable {
     /// The file name of a Unix socket, which has the form `host:port`.
     private var socketName: String? { url.isUnixSocket ? String(url.host.split(separator: "/").last ?? "") : nil }
 
-    /// Percent-encoded (RFC 3986 section 3.2).
+    /// The value of the `:authority` header, percent-encoded (RFC 3986 section 3.2).
     var authority: String {
         let plain = "-._~!$&'()*+,;=:@[]0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8
         return (configuration.tls?.serverName ?? socketName ?? url.address).utf8.map {
@@ -60,13 +60,14 @@ struct Route: Sendable {
         }.joined()
     }
 
-    /// - Parameter reply: gets the addresses to dial, once and on any thread.
+    /// Resolves the host that the client connects to.
+    /// - Parameter reply: receives the addresses to dial. It is called once, on any thread.
     func lookUp(_ reply: @escaping @Sendable (Result<[String], any Error>) -> Void) {
         let host: String = target.host
         if url.isUnixSocket || IPAddress.isValid(host) { return reply(.success([host])) }
         if let resolver = configuration.resolver { return reply(Result { try resolver(host) }) }
         #if os(Linux)
-            // grpc-swift's resolver has one queue for the process, where a name without an answer blocks all others.
+            // grpc-swift's resolver is avoided: it has one queue per process, so one hanging lookup blocks all others.
             NameService.system.addresses.ask(host) { reply($0.mapError { $0 }) }
         #else
             Task {
@@ -90,7 +91,8 @@ struct Route: Sendable {
         #endif
     }
 
-    /// - Parameter address: one that ``lookUp(_:)`` has found.
+    /// Opens a connection.
+    /// - Parameter address: an address that ``lookUp(_:)`` has returned.
     func connect<Output: Sendable>(
         to address: String, _ prepare: @escaping @Sendable (any Channel) -> EventLoopFuture<Output>
     ) async throws -> Output {
@@ -101,7 +103,7 @@ struct Route: Sendable {
             .connect(to: remote, channelInitializer: prepare)
     }
 
-    /// Puts TLS and the proxy's tunnel before the handlers that a channel has.
+    /// Adds the handlers for TLS and for the proxy tunnel in front of the channel's existing handlers.
     func wrap(_ channel: any Channel) throws {
         let host = configuration.tls?.serverName ?? socketName.map { String($0.prefix { $0 != ":" }) } ?? url.host
         try handshake?(channel, host)

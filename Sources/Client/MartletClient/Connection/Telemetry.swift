@@ -3,7 +3,7 @@ internal import GRPCCore
 internal import Synchronization
 internal import Tracing
 
-/// The spans and metrics of a client. Keys and values appear in neither.
+/// Records the tracing spans and the metrics of a client. Neither contains keys or values.
 final class Telemetry: Sendable {
     private struct Call: Hashable {
         let method: String
@@ -19,7 +19,7 @@ final class Telemetry: Sendable {
     let retries: Counter
     let watchInterruptions: Counter
     let lostLeases: Counter
-    /// Nil if the program has none.
+    /// The tracer for the client's spans; nil if the program does not use tracing.
     private let tracer: (any Tracer)?
     private let factory: any MetricsFactory
     private let timers: Mutex<[Call: CoreMetrics.Timer]> = Mutex([:])
@@ -33,7 +33,7 @@ final class Telemetry: Sendable {
         lostLeases = Counter(label: "martlet_client_leases_lost_total", factory: factory)
     }
 
-    /// A call with all its attempts.
+    /// Runs `call`, and records one span and one duration that cover all its attempts.
     func observing<Result>(_ method: String, _ call: () async throws -> Result) async throws -> Result {
         let start = ContinuousClock.now
         let span = tracer?.startSpan("etcdserverpb.\(method)", ofKind: .client)
@@ -59,7 +59,7 @@ final class Telemetry: Sendable {
         }
     }
 
-    /// Lets the member continue the trace.
+    /// Adds the trace context to a request's metadata, so that the member can continue the trace.
     func propagate(into metadata: inout Metadata) {
         if let tracer, let context = ServiceContext.current {
             tracer.inject(context, into: &metadata, using: Headers())

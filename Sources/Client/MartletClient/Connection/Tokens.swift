@@ -1,12 +1,13 @@
 internal import Synchronization
 
-/// The token of a client with a password, which all its calls share.
+/// Caches the auth token of a client that has a password. All calls share the token, and at most one login is in
+/// flight.
 final class Tokens: Sendable {
     struct Token: Sendable {
-        /// Nil while authentication is off.
+        /// The token to send; nil if authentication was off at login.
         let text: String?
         fileprivate let issued: ContinuousClock.Instant = .now
-        /// As counted when its log-in began.
+        /// The value of `State.doubts` when the login began. If that counter has grown since, the token may be stale.
         fileprivate let doubts: Int
     }
 
@@ -18,12 +19,15 @@ final class Tokens: Sendable {
         var doubts: Int = 0
     }
 
-    /// Calls that time out under load must not add a log-in each.
+    /// The minimum age of a token before a timeout triggers a new login. Without it, every call that times out under
+    /// load would add a login.
     private static let shortestLife: Duration = .seconds(10)
 
     private let state: Mutex<State> = Mutex(State())
 
-    /// - Parameter needsQuorum: as a log-in does. Other calls do not wait to have a doubted token replaced.
+    /// Returns the token for a call, logging in first if there is none or if the cached one may be stale.
+    /// - Parameter needsQuorum: whether the call needs a quorum, as a login does. Other calls use a possibly stale
+    ///   token rather than wait for its replacement.
     func current(
         until deadline: ContinuousClock.Instant, needsQuorum: Bool,
         logIn: @escaping @Sendable () async throws -> String?
@@ -44,16 +48,17 @@ final class Tokens: Sendable {
         }
     }
 
-    /// Without a log-in.
+    /// The cached token, if any. Reading it never starts a login.
     var newest: Token? { state.withLock { $0.token } }
 
     func wasRefused(_ token: Token?) { state.withLock { if $0.token?.issued == token?.issued { $0.token = nil } } }
 
-    /// A member does not refuse a token from before a restore: it waits for the token's index, which may never come.
-    /// So a lost connection makes the client log in again.
+    /// Marks the token as possibly stale after a lost connection, so that the client logs in again. A member does not
+    /// refuse a token from before a restore: it waits for the token's raft index, which may never come.
     func doubt() { state.withLock { $0.doubts += 1 } }
 
-    /// The same for a client behind a proxy, whose connection outlasts a restore.
+    /// Marks the token as possibly stale after a call has timed out. This detects a restore for a client behind a
+    /// proxy, whose connection survives the restore.
     func hasTimedOut(_ token: Token?) {
         guard let token, ContinuousClock.now - token.issued >= Self.shortestLife else { return }
         state.withLock { if $0.doubts == token.doubts { $0.doubts += 1 } }
@@ -68,12 +73,13 @@ final class Tokens: Sendable {
         }
     }
 
-    /// The log-in goes on for the other calls if this one is cancelled or out of time.
+    /// Waits for a login until the deadline. The login continues for other calls if this caller is cancelled or times
+    /// out.
     private static func result(of login: Login, until deadline: ContinuousClock.Instant) async throws -> Token {
         let (results, sink) = AsyncThrowingStream<Token, any Error>.makeStream()
         Task { sink.yield(with: await login.result) }
         let timer = Task {
-            // The log-in's own error says more, if it ends at the same time.
+            // The timer fires slightly late, so that the login's more specific error wins if both end at the same time.
             try await Task.sleep(until: deadline + .milliseconds(20))
             sink.finish(throwing: ClientError(.timedOut, "context deadline exceeded while logging in"))
         }

@@ -1,23 +1,24 @@
 internal import GRPCCore
 internal import MartletEtcdProto
 
-/// What a call needs of a member, and whether it may be made twice.
+/// Classifies a call by whether it is safe to retry and whether it needs a member that has a leader.
 package enum CallKind: Sendable {
-    /// Repeated only if it is known not to have been applied.
+    /// A write, which is retried only if it is known not to have been applied.
     case change
-    /// A change that has the same effect twice.
+    /// A write that is safe to retry, because applying it twice has the same effect as applying it once.
     case idempotent
-    /// A read.
+    /// A read that needs a leader, and is always safe to retry.
     case repeatable
-    /// The same, and a member without a leader can serve it.
+    /// A call that is safe to retry, and that a member without a leader can serve.
     case local
-    /// Like `local`, and it may keep its member from serving, so it does not move on to a second one.
+    /// A call that needs no leader but may stall its member, so the monitor never moves it to a second member.
     case maintenance
 
     var needsLeader: Bool { self != .local && self != .maintenance }
 }
 
-/// What a failed attempt means. A change may have been applied unless the answer is one of `EtcdError.refusals`.
+/// The classification of a failed attempt: the error to report, and how to retry. A write may have been applied unless
+/// the server's error is one of `EtcdError.refusals`.
 struct Verdict {
     enum Remedy {
         case none
@@ -25,25 +26,25 @@ struct Verdict {
         case newToken
     }
 
-    /// The text of an attempt that `Monitor` has ended.
+    /// The error message of an attempt that `Monitor` has ended in order to fail over.
     fileprivate static let overtaken: String = "no response, while another member answers"
 
     let error: ClientError
     var remedy: Remedy
     /// Whether a request that was sent has certainly changed nothing.
     let isUnapplied: Bool
-    /// The member has taken the call, and has let it wait.
+    /// Whether the member accepted the call but did not serve it in time.
     let isSilent: Bool
 
     init(_ status: RPCError, from endpoint: String) {
         var innermost: RPCError = status
         while let cause = innermost.cause as? RPCError { innermost = cause }
-        // Any other cause is a failure in this process, and its text is no server's answer.
+        // An error with a non-gRPC cause arose in this process, so its text must not be matched as a server's error.
         let code: GRPCCode? = innermost.cause == nil ? GRPCCode(rawValue: UInt8(innermost.code.rawValue)) : nil
         self.init(status, code.flatMap { EtcdError.recognized(code: $0, message: innermost.message) }, from: endpoint)
     }
 
-    /// For a response that cancels a watch.
+    /// Classifies the reason that a server gives when it cancels a watch.
     init(cancelReason reason: String) {
         self.init(RPCError(code: .unknown, message: reason), EtcdError.recognized(cancelReason: reason), from: "watch")
     }
@@ -73,7 +74,7 @@ struct Verdict {
         case .noSpace: (.noSpace, .none)
         case .deadlineExceeded: (.timedOut, .anotherMember)
         case .fileBehindOnFullDisk: (.refused, .anotherMember)
-        // The cluster does not allow the change of its members now, whichever of them is asked.
+        // The cluster currently refuses the membership change, so asking another member would not help.
         case .unhealthy: (.unavailable, .none)
         case .tooManyRequests, .notSupportedForLearner, .notCapable, .proposalDropped, .leaderTransferTimeout:
             (.unavailable, .anotherMember)
@@ -82,7 +83,7 @@ struct Verdict {
         }
     }
 
-    /// For an answer that the table of errors lacks, and for a failure of the transport.
+    /// Classifies a transport failure, or a server error that `EtcdError` does not recognize.
     private static func meaning(of status: RPCError) -> (ClientError.Code, Remedy) {
         if status.code == .deadlineExceeded { return (.timedOut, .anotherMember) }
         let isPassing: Bool = status.code == .unavailable || status.code == .cancelled || status.cause != nil
@@ -96,8 +97,8 @@ struct Verdict {
 }
 
 extension RPCError {
-    /// Whether it says that a message was too large, and names another size than the request's. etcd's proxy uses the
-    /// words of a server that refuses a request for a response that it cannot take, too.
+    /// Whether this is a "message too large" error that names a size other than the request's `bytes`. etcd's proxy
+    /// reports an oversized response with the same text that a server uses for an oversized request.
     func isAboutAnotherMessage(thanOneOf bytes: Int) -> Bool {
         let answer: EtcdError? = GRPCCode(rawValue: UInt8(code.rawValue)).flatMap {
             EtcdError.recognized(code: $0, message: message)
@@ -105,12 +106,12 @@ extension RPCError {
         return answer == .anyRequestTooLarge && !message.split(separator: " ").contains("(\(bytes)")
     }
 
-    /// Nil unless gRPC has thrown the error.
+    /// Converts the error of a call to a gRPC status. Returns nil unless the error comes from gRPC or from `Monitor`.
     init?(ofCall error: any Error) {
         switch error {
         case let status as RPCError: self = status
         case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: Verdict.overtaken)
-        // The link has ended.
+        // grpc-swift throws a `RuntimeError` when the connection has already closed.
         case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
         default: return nil
         }

@@ -1,27 +1,29 @@
 internal import NIOCore
 internal import Synchronization
 
-/// The deletions in the queues of semaphores. The waiters of a client share one watch for each queue.
+/// Lets the waiters for a semaphore wait until a key in its queue is deleted. All waiters of a client share one watch
+/// for each queue.
 final class Departures: Sendable {
     private typealias Signal = AsyncThrowingStream<Never, any Error>
 
     private struct Feed {
         let number: Int
         let task: Task<Void, Never>
-        /// All deletions after this revision are in `recent`, or have yet to come.
+        /// Every deletion after this revision is either in `recent` or has not arrived yet.
         var start: Int64
         var recent: CircularBuffer<(key: ByteString, revision: Int64)> = CircularBuffer()
         var waiters: [Int: (keys: Set<ByteString>, signal: Signal.Continuation)] = [:]
     }
 
-    /// For a waiter whose read of the queue is older than the watch's last events.
+    /// The number of recent deletions to keep, for waiters that read the queue before the watch's latest events.
     private static let maxRecent: Int = 256
 
     private let feeds: Mutex<[ByteString: Feed]> = Mutex([:])
     private let count: Atomic<Int> = Atomic(0)
 
-    /// Also returns if a deletion may have been missed. The keys include their namespace.
-    /// - Parameter subscribe: makes a watch of the prefix that begins behind the revision.
+    /// Waits until one of `keys` is deleted, or until a deletion may have been missed. The keys include their
+    /// namespace.
+    /// - Parameter subscribe: creates a watch of the prefix that starts after `revision`.
     func awaitDeletion(
         ofOneOf keys: Set<ByteString>, under prefix: ByteString, after revision: Int64,
         subscribe: @escaping @Sendable () -> Subscription
@@ -71,7 +73,7 @@ final class Departures: Sendable {
         for waiter in (ended?.waiters ?? [:]).values { waiter.signal.finish(throwing: failure) }
     }
 
-    /// - Returns: the waiters that they concern.
+    /// Adds deletions to the feed's history, and returns the signals of the waiters that wait for one of those keys.
     private static func record(_ deletions: [(key: ByteString, revision: Int64)], in feed: inout Feed) -> [Signal
         .Continuation]
     {
@@ -83,7 +85,7 @@ final class Departures: Sendable {
 }
 
 extension WatchReader {
-    /// - Returns: those of the next revision; nil if some may have been missed.
+    /// Returns the deletions of the next revision, or nil if some deletions may have been missed.
     mutating func nextDeletions() async throws -> [(key: ByteString, revision: Int64)]? {
         do {
             while true {
@@ -93,12 +95,13 @@ extension WatchReader {
                         if case .delete(let key, let revision) = $0.event { (key, revision) } else { nil }
                     }
                 case .lostContact: continue
-                // The cluster may have been restored meanwhile.
+                // The cluster may have been restored while the watch was interrupted, so deletions may have been
+                // missed.
                 case .resumed: return nil
                 }
             }
         } catch let error as ClientError where error.code == .compacted || error.code == .refused {
-            // Another watch of its stream may have had too large a response.
+            // A refusal may only mean that another watch on the same stream got an oversized response.
             try await Task.sleep(for: .milliseconds(error.code == .refused ? 500 : 0))
             return nil
         }

@@ -4,16 +4,16 @@ internal import Logging
 package import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// A lease that the client keeps alive.
+/// A lease that the cluster has granted. Pass its ``id`` to a put to attach the key to the lease.
 public struct Lease: Sendable, Hashable {
-    /// For the `lease` of a put.
+    /// The lease's ID, to pass as the `lease` of a put.
     public let id: LeaseID
-    /// As granted, which may be longer than what was asked for.
+    /// The time to live that the cluster granted, which may be longer than the requested one.
     public let timeToLive: Duration
-    /// The cluster's revision at the grant.
+    /// The cluster's revision when the lease was granted.
     public let revision: Int64
 
-    /// A value for tests of a program.
+    /// Creates a lease value for use in a program's tests.
     public init(id: LeaseID, timeToLive: Duration, revision: Int64 = 1) {
         self.id = id
         self.timeToLive = timeToLive
@@ -21,16 +21,16 @@ public struct Lease: Sendable, Hashable {
     }
 }
 
-/// A lease as the cluster has it.
+/// The state of a lease as the cluster reports it.
 public struct LeaseStatus: Sendable, Hashable {
-    /// Until it expires, in whole seconds.
+    /// The time until the lease expires, in whole seconds.
     public let remaining: Duration
-    /// As granted.
+    /// The time to live that the cluster granted.
     public let timeToLive: Duration
-    /// The keys of the client's namespace that end with it, in their order; none unless they were asked for.
+    /// The keys in the client's namespace that are attached to the lease, sorted; empty unless they were requested.
     public let keys: [ByteString]
 
-    /// A value for tests of a program.
+    /// Creates a lease status for use in a program's tests.
     public init(remaining: Duration, timeToLive: Duration, keys: [ByteString] = []) {
         self.remaining = remaining
         self.timeToLive = timeToLive
@@ -45,20 +45,20 @@ extension EtcdClient {
     /// - Parameter timeToLive: rounded up to seconds.
     public func grantLease(timeToLive: Duration) async throws -> Lease {
         let seconds: Int64 = timeToLive.components.seconds + (timeToLive.components.attoseconds > 0 ? 1 : 0)
-        // A lease whose grant got no response has no keys, and expires.
+        // A grant is safe to retry: a lease whose response was lost has no keys, and simply expires.
         let response: Etcdserverpb_LeaseGrantResponse = try await call(
             "Lease/LeaseGrant", Etcdserverpb_LeaseGrantRequest.with { $0.ttl = seconds }, as: .idempotent)
         return Lease(
             id: LeaseID(rawValue: response.id), timeToLive: .seconds(response.ttl), revision: response.header.revision)
     }
 
-    /// Starts a lease's time to live again.
-    /// - Throws: ``ClientError/Code/leaseNotFound`` if it has ended.
+    /// Renews a lease once, which restarts its time to live.
+    /// - Throws: ``ClientError/Code/leaseNotFound`` if the lease has expired or was revoked.
     public func renew(_ lease: LeaseID) async throws {
         let _: Etcdserverpb_LeaseKeepAliveResponse = try await keepAlive(lease.rawValue)
     }
 
-    /// The time that a lease has left; nil if it has ended.
+    /// Returns the time that a lease has left, or nil if the lease has expired or was revoked.
     public func status(of lease: LeaseID, withKeys: Bool = false) async throws -> LeaseStatus? {
         let request = Etcdserverpb_LeaseTimeToLiveRequest.with {
             $0.id = lease.rawValue
@@ -86,8 +86,8 @@ extension EtcdClient {
     /// If no renewal is confirmed in time, `body` is cancelled a tenth of the time to live before the lease can
     /// expire, counted on this machine's clock from the moment the last confirmed renewal was sent. The lease is
     /// renewed until `body` has returned, also after a cancellation. `body` runs on the caller's actor.
-    /// - Throws: ``ClientError/Code/lost`` in that case, or if somebody has revoked the lease;
-    ///   ``ClientError/Code/stopped`` if `body` was cancelled because the client stops; what `body` throws.
+    /// - Throws: ``ClientError/Code/lost`` if no renewal was confirmed in time, or if the lease was revoked;
+    ///   ``ClientError/Code/stopped`` if `body` was cancelled because the client stops; any error of `body`.
     @discardableResult public func withLease<Result: Sendable>(
         timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Lease) async throws -> Result
@@ -95,7 +95,8 @@ extension EtcdClient {
         try await withLease(timeToLive: timeToLive, readable: nil, body)
     }
 
-    /// - Parameter readable: a key that the user may read.
+    /// Runs `body` while a new lease is kept alive.
+    /// - Parameter readable: a key that the user may read, for the linearizable read that precedes each renewal.
     func withLease<Result: Sendable>(
         timeToLive: Duration, readable: ByteString?, _ body: @escaping @Sendable (Lease) async throws -> Result
     ) async throws -> Result {
@@ -118,7 +119,7 @@ extension EtcdClient {
                     Task.detached(executorPreference: connections.urgent) { await renew(batch) }
                 })
             defer { connections.renewals.remove(tenure) }
-            // The grant may have waited for a leader, or behind many others.
+            // A slow grant, which waited for a leader or behind many others, must be renewed before `body` starts.
             if clock.now > tenure.nextRenewal { try await tenure.awaitFirstRenewal(within: timeout) }
             tenure.setAlarm(for: race)
             defer { tenure.endAlarm() }
@@ -130,12 +131,12 @@ extension EtcdClient {
             if (error as? ClientError)?.code == .lost { connections.telemetry.lostLeases.increment() }
             result = .failure(error)
         }
-        // A task of its own, which is not cancelled. If it fails, the lease expires.
+        // The revocation runs in its own task so that it is not cancelled. If it fails, the lease simply expires.
         await Task { await release(lease) }.value
         return try result.get()
     }
 
-    /// In two tries, so that a member that hangs leaves time for another.
+    /// Revokes a lease in up to two short tries, so that a hung member leaves time to try another member.
     private func release(_ lease: Lease) async {
         let client = withTimeout(min(timeout, lease.timeToLive / 5))
         for _ in 0..<2 where (try? await client.revoke(lease.id)) != nil { return }
@@ -160,11 +161,14 @@ extension EtcdClient {
         }
     }
 
-    /// The member first shows that it keeps up. A former leader whose disk hangs confirms renewals of a lease that its
-    /// successor lets expire (as in etcd 3.5.1); a follower would keep one alive who cannot see that its turn has come.
+    /// Renews a batch of leases at one member, after a linearizable read has shown that the member is up to date.
+    ///
+    /// Without the read, a former leader whose disk hangs would confirm renewals of a lease that the new leader lets
+    /// expire (as in etcd 3.5.1). A lagging follower would keep alive a lock waiter that cannot see that its turn has
+    /// come.
     private func renew(_ batch: Renewals.Batch, in attempt: Attempt) async throws {
         let renewals: Renewals = connections.renewals
-        // A success would say that the member serves.
+        // With no lease left to renew, this throws, because returning normally would mark the member as healthy.
         guard !renewals.openLeases(of: batch).isEmpty else { throw CancellationError() }
         try await connections.catchUp(attempt, reading: batch.tenures.lazy.compactMap(\.readable).first)
         // The read may have waited for as long as a partition lasted, and holders may have left meanwhile.
@@ -175,7 +179,7 @@ extension EtcdClient {
         }
     }
 
-    /// One renewal, on a stream of its own.
+    /// Renews a lease once, on a stream of its own.
     package func keepAlive(_ id: Int64) async throws -> Etcdserverpb_LeaseKeepAliveResponse {
         let response: Etcdserverpb_LeaseKeepAliveResponse = try await call(
             Attempt.renewal, Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }, as: .repeatable)

@@ -1,25 +1,28 @@
-/// A lock, or the leadership of an election, while it is held.
+/// Describes a lock, or the leadership of an election, to the code that holds it. Use ``isHeld`` or ``fencingRevision``
+/// to make writes depend on still holding it.
 public struct Ownership: Sendable, Hashable {
-    /// The key that stands for it, in the namespace of its holder. Putting it, with ``lease``, changes a leader's
-    /// value.
+    /// The key that represents the ownership, in the holder's namespace. A leader can change its value by putting this
+    /// key with ``lease``.
     public let key: ByteString
-    /// The lease that it ends with.
+    /// The lease that the key is attached to. The ownership ends when this lease ends.
     public let lease: Lease
-    /// Greater than that of every earlier holder. A process can be paused at any moment, so a resource outside the
-    /// cluster should refuse requests with a lower number than it has seen. Not so where several hold at once: readers,
-    /// and those of a semaphore.
+    /// A fencing token that is greater than the token of every earlier holder.
+    ///
+    /// A process can be paused at any moment, so a resource outside the cluster should refuse requests with a lower
+    /// token than it has seen. This does not apply to read locks and semaphores, which have several holders at once.
     public let fencingRevision: Int64
-    /// That of the client that holds it.
+    /// The namespace of the client that holds the lock.
     var namespace: Namespace = Namespace()
 
-    /// A value for tests of a program.
+    /// Creates an ownership value for use in a program's tests.
     public init(key: ByteString, lease: Lease, fencingRevision: Int64) {
         self.key = key
         self.lease = lease
         self.fencingRevision = fencingRevision
     }
 
-    /// Makes a ``Transaction`` fail if it is no longer held, in whichever namespace that is committed.
+    /// A condition that makes a ``Transaction`` fail if the lock or the leadership has been lost. It works whichever
+    /// namespace the transaction is committed in.
     public var isHeld: Condition {
         var condition = Condition.createRevision(of: key, .equal, fencingRevision)
         condition.namespace = namespace
@@ -28,12 +31,12 @@ public struct Ownership: Sendable, Hashable {
 }
 
 extension EtcdClient {
-    /// Waits for a lock, runs `body`, and releases it. Those who wait get it in the order in which they came.
+    /// Waits for a lock, runs `body`, and releases the lock. Waiters get the lock in the order in which they arrived.
     ///
-    /// `body` is cancelled before the lock can pass to another holder by expiry, as in ``withLease(timeToLive:_:)``,
-    /// and when its key is deleted. It runs on the caller's actor. One name must not be another one followed by a
-    /// slash.
-    /// - Throws: ``ClientError/Code/lost`` then, also while it waits; what `body` throws.
+    /// `body` is cancelled before the lock can pass to another holder by expiry, as in
+    /// ``withLease(timeToLive:_:)``, and when the holder's key is deleted. `body` runs on the caller's actor. The name
+    /// of a lock must not begin with another lock's name followed by a slash.
+    /// - Throws: ``ClientError/Code/lost`` if the lease or the key is lost, even while waiting; any error of `body`.
     @discardableResult public func withLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -41,8 +44,8 @@ extension EtcdClient {
         try await inTurn(Queue(name), timeToLive: timeToLive, body)
     }
 
-    /// Like `withLock`, if nobody holds the lock or waits for it.
-    /// - Returns: nil otherwise, without having run `body`.
+    /// Runs `body` under the lock like `withLock`, but only if the lock has no holder and no waiter.
+    /// - Returns: the result of `body`, or nil if the lock was not free and `body` did not run.
     public func tryLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -56,8 +59,11 @@ extension EtcdClient {
         }
     }
 
-    /// Shares a lock with other readers. It waits for the writers that have come before it, and for no later one. All
-    /// of `withLock` holds. It does not wait for a holder of that, so give the two different names.
+    /// Runs `body` under a lock that is shared with other readers. A reader waits only for the writers that arrived
+    /// before it.
+    ///
+    /// The rules of `withLock` apply. A reader does not wait for a holder of `withLock`, so give the two kinds of lock
+    /// different names.
     @discardableResult public func withReadLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -65,7 +71,7 @@ extension EtcdClient {
         try await inTurn(Queue(own: name + "/read/", blockers: name + "/write/"), timeToLive: timeToLive, body)
     }
 
-    /// Holds a lock against all readers and writers. All of `withLock` holds.
+    /// Runs `body` under a lock that excludes all readers and other writers. The rules of `withLock` apply.
     @discardableResult public func withWriteLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -73,7 +79,8 @@ extension EtcdClient {
         try await inTurn(Queue(own: name + "/write/", blockers: name + "/"), timeToLive: timeToLive, body)
     }
 
-    /// A lock for up to `permits` holders at a time; all must name the same number. All of `withLock` holds.
+    /// Runs `body` under a lock that allows up to `permits` holders at a time. All callers must pass the same number of
+    /// permits. The rules of `withLock` apply.
     @discardableResult public func withSemaphore<Result: Sendable>(
         _ name: ByteString, permits: Int, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -82,7 +89,7 @@ extension EtcdClient {
         return try await inTurn(Queue(name, permits: permits), timeToLive: timeToLive, body)
     }
 
-    /// Waits until it leads an election, runs `body`, and resigns. All of `withLock` holds.
+    /// Waits until the caller wins an election, runs `body`, and resigns. The rules of `withLock` apply.
     /// - Parameter value: what ``leaders(of:)`` shows, such as the candidate's address.
     @discardableResult public func withLeadership<Result: Sendable>(
         of election: ByteString, as value: ByteString, timeToLive: Duration = .seconds(10),
@@ -91,12 +98,13 @@ extension EtcdClient {
         try await inTurn(Queue(election, value: value), timeToLive: timeToLive, body)
     }
 
-    /// The leader's key and value, at first and whenever they change; nil while there is none.
+    /// Yields the leader's key and value, first as they are now and then after each change; nil while there is no
+    /// leader.
     public func leaders(of election: ByteString) -> Responses<KeyValue?> {
         leaders(of: election, isNilWithoutContact: false)
     }
 
-    /// Like ``leaders(of:)``.
+    /// Yields the leaders of an election like ``leaders(of:)``, and can also report a loss of contact.
     /// - Parameter isNilWithoutContact: reports no leader, rather than the last one, while the client has lost contact
     ///   with the cluster.
     @_disfavoredOverload public func leaders(of election: ByteString, isNilWithoutContact: Bool) -> Responses<KeyValue?>
@@ -108,7 +116,8 @@ extension EtcdClient {
                 while let state = try await states.next() {
                     let oldest = state.entries.values.min { $0.createRevision < $1.createRevision }
                     let leader = state.lostContact == nil ? oldest : nil
-                    // A candidate that repeats its campaign at a server writes its key without changing it.
+                    // An unchanged leader is skipped: a candidate that campaigns again at a server rewrites its key
+                    // with the same value.
                     if let reported, reported?.createRevision == leader?.createRevision,
                         (reported?.key, reported?.value) == (leader?.key, leader?.value)
                     {

@@ -1,14 +1,15 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The keys of those who hold something or wait for it. Each puts a key with its lease, and waits until the older ones
-/// are gone, as clients of Go's packages `concurrency` and `recipes` and the servers' own services do.
+/// Describes how one client joins the queue of a lock, a semaphore or an election. Each holder or waiter puts a key
+/// with its lease, and waits until the older keys are gone. Go's packages `concurrency` and `recipes` and the servers'
+/// own services use the same scheme.
 struct Queue: Sendable {
-    /// The prefix of its own key, which ends with its lease.
+    /// The prefix of this waiter's own key. The lease ID is appended to form the key.
     let own: ByteString
-    /// The prefix of the keys that it waits for.
+    /// The prefix of the keys that this waiter must wait for.
     let blockers: ByteString
-    /// It has its turn when fewer of those are older.
+    /// The waiter's turn comes when fewer than this many keys under `blockers` are older than its own key.
     var permits: Int = 1
     var value: ByteString = ""
 }
@@ -25,7 +26,8 @@ extension EtcdClient {
     ) async throws -> Result {
         try await entering(queue, timeToLive: timeToLive) { own in
             while case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
-                // While the nearest ones all exist, it does not matter who else leaves.
+                // Only the nearest older keys are watched: while they all exist, no other deletion gives this waiter
+                // its turn.
                 if keys.count == 1 {
                     try await awaitDeletion(of: keys[0], after: point)
                 } else {
@@ -38,7 +40,7 @@ extension EtcdClient {
         }
     }
 
-    /// Runs `body` while its key is in the queue, and cancels it when that is deleted.
+    /// Puts a key into the queue and runs `body`, without waiting for its turn. Deleting the key cancels `body`.
     func entering<Result: Sendable>(
         _ queue: Queue, timeToLive: Duration, _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
@@ -66,9 +68,9 @@ extension EtcdClient {
 
     private static func lost(_ key: ByteString) -> ClientError { ClientError(.lost, "\(key) has been deleted") }
 
-    /// The nearest older rivals, up to the number of permits.
+    /// Returns the nearest older keys that block `own`, up to the number of permits.
     ///
-    /// Without a transaction, which etcd 3.5 refuses at its quota even if it only reads.
+    /// The read avoids a transaction, because etcd 3.5 refuses even a read-only transaction at its quota.
     func ahead(of own: Ownership, in queue: Queue) async throws -> (keys: [ByteString], at: WatchTable.Point) {
         var request = rangeRequest(.prefix(queue.blockers))
         request.maxCreateRevision = own.fencingRevision
@@ -80,7 +82,7 @@ extension EtcdClient {
             try await call("KV/Range", request, as: .repeatable)
         }
         let found = response.kvs.map { KeyValue($0, in: namespace) }
-        // A reader is not among its rivals.
+        // A reader's own key is not under the `blockers` prefix, so it needs a separate read.
         let isBlocker = queue.own.data.starts(with: queue.blockers.data)
         let entry = isBlocker ? found.first : try await retrying { try await get(own.key) }
         guard entry?.key == own.key, entry?.createRevision == own.fencingRevision else { throw Self.lost(own.key) }
@@ -90,7 +92,7 @@ extension EtcdClient {
         )
     }
 
-    /// Also returns if a deletion may have been missed.
+    /// Waits until `key` is deleted, or until a deletion may have been missed.
     private func awaitDeletion(of key: ByteString, after point: WatchTable.Point) async throws {
         var reader = WatchReader(subscribe(.key(key), from: point.revision + 1, seen: point), in: namespace)
         while try await reader.nextDeletions()?.isEmpty == true {}
@@ -104,7 +106,8 @@ extension EtcdClient {
         ) { subscribe(.prefix(prefix), from: point.revision + 1, seen: point, onlyDeletions: true) }
     }
 
-    /// Outlasts a time without a leader; the lease limits it.
+    /// Retries `call` on transient errors, so that it survives a period without a leader. The loss of the lease ends
+    /// the retries.
     private func retrying<Result>(_ call: () async throws -> Result) async throws -> Result {
         while true {
             do { return try await call() } catch let error as ClientError where error.isPassing {

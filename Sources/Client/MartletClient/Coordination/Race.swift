@@ -1,6 +1,7 @@
 internal import Synchronization
 
-/// Work that guards may end. It is cancelled on the thread that finds the cause, and needs no other for that.
+/// Runs work that guards can abort, such as the body of a lock whose lease may be lost. `lose` cancels the work
+/// directly on the thread that detects the cause, so cancellation does not need a free thread.
 package final class Race: Sendable {
     private struct State {
         var loss: (any Error)?
@@ -11,20 +12,22 @@ package final class Race: Sendable {
 
     package init() {}
 
-    /// Cancels the work; `run` throws the error.
+    /// Cancels the work, and makes `run` throw `error`.
     package func lose(_ error: any Error) {
         let cancel = state.withLock { state in
-            // A loss during the clean-up says more than the stop that has caused that.
+            // A loss during clean-up replaces the "stopped" error that started the clean-up, because it is more
+            // informative.
             if state.loss == nil || state.loss as? ClientError == Lifetime.stopped { state.loss = error }
             return state.cancel
         }
         cancel?()
     }
 
-    /// Runs `body` until it ends. A guard that throws loses the race. `body` does not begin if the race is lost
-    /// already, or the caller is cancelled, which is how an enclosing race shows its loss.
+    /// Runs `body` to its end, cancelling it if one of the guards throws. `body` does not start if the race is already
+    /// lost or if the caller is cancelled, which is how an enclosing race signals its loss.
     ///
-    /// The caller's cancellation reaches `body` alone: while that cleans up, its lease must still be renewed.
+    /// The caller's cancellation reaches only `body`, not the guards, because the lease must still be renewed while
+    /// `body` cleans up.
     package func run<Result: Sendable>(
         _ body: @escaping @Sendable () async throws -> Result, against guards: (@Sendable () async throws -> Never)...
     ) async throws -> Result {
@@ -54,7 +57,7 @@ package final class Race: Sendable {
         }
         watch.cancel()
         await watch.value
-        // A client that stops with its caller has taken nothing from it.
+        // If the caller was cancelled too, the client's stop does not count as a loss, and the body's result stands.
         guard let loss, !(Task.isCancelled && loss as? ClientError == Lifetime.stopped) else { return try result.get() }
         if var loss = loss as? ClientError, case .failure(let own as ClientError) = result {
             loss.isOutcomeUnknown = own.isOutcomeUnknown

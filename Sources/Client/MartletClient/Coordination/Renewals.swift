@@ -1,19 +1,20 @@
 internal import Synchronization
 
-/// Decides when the leases of a client's holders are renewed: those that are due at about the same time together.
+/// Schedules the renewals of all leases that a client holds, and batches those that are due at about the same time.
 ///
-/// Only this table knows which leases are held. The sender of a batch asks it before each try, so a lease that has been
-/// released gets no further renewal, however long its batch waits for a member.
+/// Only this table knows which leases are held. The sender of a batch consults it before each attempt, so a released
+/// lease is never renewed again, however long its batch waits for a member.
 package final class Renewals: Sendable {
     package struct Holder: Sendable {
         let tenure: Tenure
-        /// It is lost if the lease has ended.
+        /// The race that runs the holder's body. It is aborted if the lease turns out to have ended.
         let race: Race
-        /// The time for the first renewal, which the holder's body may be waiting for.
+        /// The timeout of the first renewal, which the holder's body may be waiting for.
         let timeout: Duration
-        /// The one endpoint that the holder's client uses.
+        /// The endpoint that the holder's client is pinned to, if any.
         let pinned: ObjectIdentifier?
-        /// Begins to renew a batch, and reports with `record` and `fail`. One holder sends for all of its batch.
+        /// Starts renewing a batch, and reports the results with `record` and `fail`. One holder sends for the whole
+        /// batch.
         let send: @Sendable (Batch) -> Void
 
         package init(
@@ -28,32 +29,33 @@ package final class Renewals: Sendable {
         }
     }
 
-    /// Leases that are renewed on one stream.
+    /// A group of leases that are renewed together on one stream.
     package struct Batch: Sendable {
         fileprivate let number: Int
-        /// As they were when the batch began; `openLeases(of:)` has those that are still to be renewed.
+        /// The leases of the batch when it began. `openLeases(of:)` returns those that still need to be renewed.
         let tenures: [Tenure]
-        /// The time for all tries.
+        /// The timeout for all attempts of the batch together.
         package let limit: Duration
     }
 
     private enum Phase: Equatable {
         case waiting(until: ContinuousClock.Instant)
         case renewing(batch: Int)
-        /// The lease has had its answer, and no renewal is planned.
+        /// The lease's last renewal has been answered, and no further renewal is scheduled.
         case idle
     }
 
     private struct Entry {
         let holder: Holder
         var phase: Phase = .idle
-        /// A refusal ends its stream, so a lease that may have caused one gets its own for the next try.
+        /// Whether the lease is renewed on its own stream next time. A refusal ends the whole stream, so a lease that
+        /// may have caused one is isolated.
         var isAlone: Bool = false
 
         var due: ContinuousClock.Instant? { if case .waiting(let due) = phase { due } else { nil } }
     }
 
-    /// What the leases of a batch have in common.
+    /// The key by which due leases are grouped into batches.
     private struct Kind: Hashable {
         let timeToLive: Duration
         let pinned: ObjectIdentifier?
@@ -70,13 +72,14 @@ package final class Renewals: Sendable {
             set { entries[ObjectIdentifier(tenure)] = newValue }
         }
 
-        /// The holders that still wait for this batch.
+        /// Returns the holders that are still waiting for an answer from this batch.
         func holders(in batch: Batch) -> [Holder] {
             batch.tenures.compactMap { self[$0] }.filter { $0.phase == .renewing(batch: batch.number) }.map(\.holder)
         }
     }
 
-    /// etcd renews those of a stream one after the other, each with a round trip to the leader.
+    /// The most leases in one batch. etcd renews the leases of a stream sequentially, each with a round trip to the
+    /// leader.
     package static let maxBatch: Int = 32
 
     private let clock: any ClientClock
@@ -89,7 +92,7 @@ package final class Renewals: Sendable {
     package func add(_ holder: Holder) {
         let tenure: Tenure = holder.tenure
         state.withLock { $0[tenure] = Entry(holder: holder) }
-        // A lease that is due already waits a moment for others.
+        // A lease that is already due waits a moment, so that it can be batched with others.
         schedule(tenure, at: max(tenure.nextRenewal, clock.now + tenure.lease.timeToLive / 100))
     }
 
@@ -107,8 +110,8 @@ package final class Renewals: Sendable {
         state.withLock { $0.holders(in: batch) }.map(\.tenure.lease.id)
     }
 
-    /// Takes a member's answer for one lease.
-    /// - Parameter sent: when the try began that got it.
+    /// Records a member's answer to the renewal of one lease.
+    /// - Parameter sent: the start time of the attempt that got the answer.
     package func record(_ lease: LeaseID, exists: Bool, asOf sent: ContinuousClock.Instant, in batch: Batch) {
         for holder in settle(in: batch, where: { $0 == lease }) {
             guard exists else {
@@ -121,14 +124,14 @@ package final class Renewals: Sendable {
         }
     }
 
-    /// Takes the error of one try. The batch goes on, possibly for longer than its holders do.
+    /// Records the error of one attempt. The batch keeps retrying, possibly after its holders have given up.
     func note(_ error: ClientError, in batch: Batch) {
         for holder in state.withLock({ $0.holders(in: batch) }) { holder.tenure.hasFailed(error, isRefusal: false) }
     }
 
-    /// Ends a batch, and plans the next try for its open leases.
+    /// Ends a batch that has failed, and schedules a retry for its unanswered leases.
     package func fail(_ batch: Batch, with error: ClientError) {
-        // The refusal of a batch does not say which lease it is for.
+        // A refusal does not name the lease that caused it, so it is conclusive only for a batch of one lease.
         let isRefusal: Bool = !error.isPassing && batch.tenures.count == 1
         for holder in settle(in: batch, where: { _ in true }) {
             holder.tenure.hasFailed(error, isRefusal: isRefusal)
@@ -137,7 +140,7 @@ package final class Renewals: Sendable {
         }
     }
 
-    /// Takes open leases out of their batch.
+    /// Removes the matching unanswered leases from a batch, and returns their holders.
     private func settle(in batch: Batch, where isMeant: (LeaseID) -> Bool) -> [Holder] {
         state.withLock { state in
             let holders: [Holder] = state.holders(in: batch).filter { isMeant($0.tenure.lease.id) }
@@ -171,7 +174,7 @@ package final class Renewals: Sendable {
             var kinds: [Kind: [Holder]] = [:]
             for (id, entry) in state.entries {
                 let timeToLive: Duration = entry.holder.tenure.lease.timeToLive
-                // A lease that is renewed early stays with the others from then on.
+                // Leases that are almost due are renewed early, so that they stay in the same batch from then on.
                 guard let due = entry.due, due <= now + (entry.isAlone ? .zero : timeToLive / 8) else { continue }
                 let kind: Kind = Kind(
                     timeToLive: timeToLive, pinned: entry.holder.pinned, alone: entry.isAlone ? id : nil)

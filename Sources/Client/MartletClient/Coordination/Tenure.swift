@@ -1,24 +1,26 @@
 internal import Synchronization
 
-/// How long a lease certainly lasts.
+/// Tracks the guaranteed lifetime of a lease: the time until which it certainly has not expired, by this machine's
+/// clock. Each confirmed renewal extends the tenure, and the holder's work is cancelled when the tenure ends.
 package final class Tenure: Sendable {
     private struct State {
         /// When the last confirmed renewal was sent.
         var renewed: ContinuousClock.Instant
-        /// How long that took; at first twice the grant's time, since a renewal has two round trips.
+        /// How long the last renewal took. The first estimate is twice the grant's time, since a renewal has two round
+        /// trips.
         var took: Duration
         var hasBeenRenewed: Bool = false
-        /// Why the last renewal has failed; nil if it has not.
+        /// The error of the last renewal; nil if that renewal did not fail.
         var failure: (error: ClientError, isRefusal: Bool)?
         var alarm: ClockTimer?
         var isOver: Bool = false
     }
 
     package let lease: Lease
-    /// A key that the user may read.
+    /// A key that the user may read, for the linearizable read that precedes each renewal.
     let readable: ByteString?
     private let clock: any ClientClock
-    /// Ends the wait for the first renewal.
+    /// Opens when the first renewal has succeeded, has been refused, or has timed out.
     private let decided: Latch = Latch()
     private let state: Mutex<State>
 
@@ -32,7 +34,7 @@ package final class Tenure: Sendable {
     var hasBeenRenewed: Bool { state.withLock { $0.hasBeenRenewed } }
     var nextRenewal: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive / 4 } }
     var end: ContinuousClock.Instant { state.withLock { $0.renewed + lease.timeToLive * 0.9 } }
-    /// What one member gets for a renewal: little, so that one that hangs leaves time for another.
+    /// The timeout for renewing at one member. It is short, so that a hung member leaves time to try another.
     var attemptTimeout: Duration {
         min(max(lease.timeToLive / 5, state.withLock { $0.took * 1.5 }), lease.timeToLive * 0.4)
     }
@@ -50,13 +52,15 @@ package final class Tenure: Sendable {
         decided.open()
     }
 
-    /// - Parameter isRefusal: a member has refused this very lease, and another try would fare no better.
+    /// Records a failed renewal.
+    /// - Parameter isRefusal: whether a member refused this particular lease, so that a retry would fail too.
     func hasFailed(_ error: ClientError, isRefusal: Bool) {
         state.withLock { $0.failure = (error, isRefusal) }
         if isRefusal { decided.open() }
     }
 
-    /// - Throws: the refusal of that renewal, or ``ClientError/Code/timedOut``.
+    /// Waits until the lease has been renewed for the first time.
+    /// - Throws: the error with which a member refused the renewal, or ``ClientError/Code/timedOut``.
     package func awaitFirstRenewal(within limit: Duration) async throws {
         let timer: ClockTimer = clock.schedule(at: clock.now + limit.bounded) { self.decided.open() }
         defer { timer.cancel() }
@@ -67,13 +71,15 @@ package final class Tenure: Sendable {
         throw ClientError(.timedOut, "context deadline exceeded while renewing lease \(lease.id)" + cause)
     }
 
-    /// Throws at the end of the tenure. Unlike an event loop's timers, this wait counts the machine's sleep.
+    /// Waits until the tenure ends, and then throws. Unlike an event loop's timers, this wait counts the time during
+    /// which the machine is suspended.
     @Sendable func expire() async throws -> Never {
         while case let end = end, ContinuousClock.now < end { try await Task.sleep(until: end, tolerance: .zero) }
         throw loss
     }
 
-    /// Loses the race at the end of the tenure, also while bodies keep all of Swift's threads busy.
+    /// Sets a timer that aborts `race` when the tenure ends. The timer fires even while all of Swift's threads are
+    /// busy.
     package func setAlarm(for race: Race) {
         let end: ContinuousClock.Instant = end
         guard clock.now < end else { return race.lose(loss) }

@@ -6,33 +6,33 @@
 
 /// A key or a value: any bytes, ordered as the server orders keys. A literal stands for its UTF-8.
 public struct ByteString: Sendable, Hashable, Comparable, ExpressibleByStringInterpolation, CustomStringConvertible {
-    /// The bytes.
+    /// The raw bytes of the key or value.
     public var data: Data
 
-    /// The UTF-8 of a text.
+    /// Creates a byte string from the UTF-8 encoding of a text.
     public init(_ text: some StringProtocol) { data = Data(text.utf8) }
 
-    /// These bytes.
+    /// Creates a byte string from a sequence of bytes.
     public init(bytes: some Sequence<UInt8>) { data = bytes as? Data ?? Data(bytes) }
 
     public init(stringLiteral text: String) { self.init(text) }
 
-    /// A value as JSON, with sorted keys, so that equal values have equal bytes.
+    /// Encodes a value as JSON with sorted keys, so that equal values have equal bytes.
     public init(encoding value: some Encodable) throws {
         let encoder: JSONEncoder = JSONEncoder()
         encoder.outputFormatting = .sortedKeys
         data = try encoder.encode(value)
     }
 
-    /// The value of which these bytes are the JSON.
+    /// Decodes the bytes as JSON.
     public func decode<Value: Decodable>(as type: Value.Type = Value.self) throws -> Value {
         try JSONDecoder().decode(type, from: data)
     }
 
-    /// The bytes as text; what is not UTF-8 is replaced.
+    /// The bytes decoded as UTF-8, with invalid sequences replaced.
     public var description: String { String(decoding: data, as: UTF8.self) }
 
-    /// Hashes all bytes; `Data` stops after 80, and keys often differ only behind those.
+    /// Hashes all bytes. `Data` hashes only its first 80 bytes, and keys often differ only after those.
     public func hash(into hasher: inout Hasher) {
         hasher.combine(data.count)
         // SAFETY: the bytes are read inside the closure.
@@ -41,11 +41,11 @@ public struct ByteString: Sendable, Hashable, Comparable, ExpressibleByStringInt
 
     public static func < (a: ByteString, b: ByteString) -> Bool { a.data.lexicographicallyPrecedes(b.data) }
 
-    /// One after the other.
+    /// Returns the concatenation of two byte strings.
     public static func + (a: ByteString, b: ByteString) -> ByteString { ByteString(bytes: a.data + b.data) }
 }
 
-/// One key, or several in a row. A literal stands for that one key.
+/// A single key or a contiguous range of keys. A string literal stands for a single key.
 public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
     private enum End: Hashable {
         case single
@@ -63,10 +63,10 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
 
     public init(stringLiteral key: String) { self = .key(ByteString(key)) }
 
-    /// Every key.
+    /// The range of all keys.
     public static let all: KeyRange = .from("")
 
-    /// One key.
+    /// Returns the range that contains only `key`.
     public static func key(_ key: ByteString) -> KeyRange { KeyRange(key, .single) }
 
     /// The keys that begin with a prefix.
@@ -74,13 +74,14 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
         KeyRange(prefix, prefixEnd(prefix).map(End.before) ?? .open)
     }
 
-    /// A key and all behind it.
+    /// Returns the range of `start` and all keys after it.
     public static func from(_ start: ByteString) -> KeyRange { KeyRange(start, .open) }
 
     /// The keys from `start` on that come before `end`.
     public static func from(_ start: ByteString, before end: ByteString) -> KeyRange { KeyRange(start, .before(end)) }
 
-    /// As requests have it: an empty end is one key, and a zero byte is no end.
+    /// Returns the range as the `key` and `range_end` of a request. An empty end means a single key, and an end of one
+    /// zero byte means no upper bound.
     package func bounds(in namespace: ByteString = "") -> (key: Data, end: Data) {
         let key = (namespace + start).data
         let zero = Data([0])
@@ -89,13 +90,13 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
         case .single: return (key, Data())
         case .open: return (first, Self.prefixEnd(namespace)?.data ?? zero)
         case .before(let end):
-            // An empty range must not be spelled like one of the other two.
+            // An empty range must not be encoded like a single key or like a range without an upper bound.
             let last: Data = (namespace + end).data
             return first.lexicographicallyPrecedes(last) ? (first, last) : (first + zero, first + zero)
         }
     }
 
-    /// The range that has these bounds.
+    /// Creates a range from the `key` and `range_end` of an etcd message.
     init(key: Data, end: Data) {
         let start = ByteString(bytes: key)
         self =
@@ -108,7 +109,7 @@ public struct KeyRange: Sendable, Hashable, ExpressibleByStringInterpolation {
             }
     }
 
-    /// The first key behind all that have a prefix; nil if there is none.
+    /// Returns the first key after all keys that begin with `prefix`, or nil if there is no such key.
     private static func prefixEnd(_ prefix: ByteString) -> ByteString? {
         guard let last = prefix.data.lastIndex(where: { $0 < 0xFF }) else { return nil }
         return ByteString(bytes: prefix.data[..<last] + [prefix.data[last] + 1])

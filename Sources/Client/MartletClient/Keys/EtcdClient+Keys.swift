@@ -3,7 +3,7 @@ internal import SwiftProtobuf
 
 extension EtcdClient {
     /// Reads a key; nil if it does not exist.
-    /// - Parameter revision: a past one; nil for the newest.
+    /// - Parameter revision: the past revision to read at; nil for the newest.
     public func get(
         _ key: ByteString, at revision: Int64? = nil, consistency: Consistency = .linearizable
     ) async throws -> KeyValue? {
@@ -16,7 +16,7 @@ extension EtcdClient {
     }
 
     /// Writes a key.
-    /// - Parameter lease: deletes the key when it ends.
+    /// - Parameter lease: the lease to attach the key to. The key is deleted when the lease ends.
     /// - Returns: the revision of the change.
     @discardableResult public func put(_ key: ByteString, _ value: ByteString, lease: LeaseID? = nil) async throws
         -> Int64
@@ -33,7 +33,7 @@ extension EtcdClient {
         try await put(key, ByteString(encoding: value), lease: lease)
     }
 
-    /// Writes a key, and returns it as it was; nil if it is new.
+    /// Writes a key, and returns its previous entry, or nil if the key is new.
     public func replace(_ key: ByteString, with value: ByteString, lease: LeaseID? = nil) async throws -> KeyValue? {
         var request = putRequest(key, value, lease)
         request.prevKv = true
@@ -47,15 +47,15 @@ extension EtcdClient {
     }
 
     /// Deletes keys.
-    /// - Returns: how many there were.
+    /// - Returns: the number of keys that were deleted.
     @discardableResult public func delete(_ keys: KeyRange) async throws -> Int {
         let response: Etcdserverpb_DeleteRangeResponse = try await call(
             "KV/DeleteRange", deleteRequest(keys), as: .change)
         return Int(clamping: response.deleted)
     }
 
-    /// Reads the first keys of a range, and counts all.
-    /// - Parameter limit: 0 only counts.
+    /// Reads the first keys of a range, and counts all keys in the range.
+    /// - Parameter limit: the most keys to return; 0 only counts them.
     public func page(
         _ keys: KeyRange, limit: Int, at revision: Int64? = nil, consistency: Consistency = .linearizable
     ) async throws -> Page {
@@ -71,7 +71,7 @@ extension EtcdClient {
 
     /// All keys of a range in their order, as they were at one revision, fetched in pages. Throws
     /// ``ClientError/Code/compacted`` if that revision is compacted before the last page.
-    /// - Parameter revision: nil for that at the beginning of the iteration.
+    /// - Parameter revision: the revision to read at; nil for the newest one when the iteration begins.
     public func list(_ keys: KeyRange, at revision: Int64? = nil, pageSize: Int = 500) -> Responses<KeyValue> {
         Responses(
             isFinite: true,
@@ -94,8 +94,8 @@ extension EtcdClient {
             })
     }
 
-    /// Reads a key, computes its next value, and writes that if the key has not changed meanwhile; else again. The key
-    /// keeps its lease.
+    /// Reads a key, computes its next value, and writes that value if the key has not changed meanwhile. On a conflict
+    /// it starts over. The key keeps its lease.
     /// - Parameter change: gets nil for a missing key, and returns nil to delete it. It may be called several times.
     /// - Returns: what was written.
     @discardableResult public func update(
@@ -110,14 +110,14 @@ extension EtcdClient {
                 Transaction().when(.modRevision(of: key, .equal, current?.modRevision ?? 0))
                     .then(next.map { .put(key, $0, lease: current?.lease) } ?? .delete(.key(key))))
             if result.succeeded { return next }
-            // Rivals that all try again at once would mostly fail again.
+            // The backoff is random, because conflicting writers that all retry at once would mostly conflict again.
             try await Task.sleep(for: pause * Double.random(in: 0...1))
             pause = min(pause * 2, .milliseconds(100))
             current = try await get(key)
         }
     }
 
-    /// The same for a value that is JSON.
+    /// Updates a key whose value is JSON, with the same retries as ``update(_:isolation:_:)``.
     @discardableResult public func update<Value: Codable>(
         _ key: ByteString, as type: Value.Type, isolation: isolated (any Actor)? = #isolation,
         _ change: (Value?) async throws -> Value?
@@ -140,7 +140,7 @@ extension EtcdClient {
         try await update(key, as: type, isolation: nil, change)
     }
 
-    /// Drops the history before a revision, of all keys, whatever the namespace.
+    /// Discards the history before a revision. This affects all keys of the cluster, whatever the client's namespace.
     public func compact(before revision: Int64) async throws {
         let _: Etcdserverpb_CompactionResponse = try await call(
             "KV/Compact", Etcdserverpb_CompactionRequest.with { $0.revision = revision }, as: .change)

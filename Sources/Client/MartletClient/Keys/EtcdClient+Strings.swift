@@ -1,7 +1,8 @@
-// The commonest calls for keys that are in a string. A literal takes the form with `ByteString`.
+// These overloads let the most common calls take keys and values from string variables. A string literal still selects
+// the `ByteString` form.
 
 extension KeyRange {
-    /// One key.
+    /// Returns the range that contains only `key`.
     @_disfavoredOverload public static func key(_ key: some StringProtocol) -> KeyRange { .key(ByteString(key)) }
 
     /// The keys that begin with a prefix.

@@ -1,33 +1,33 @@
 internal import MartletEtcdProto
 
-/// The name of a lease.
+/// The identifier of a lease.
 public struct LeaseID: Sendable, Hashable, RawRepresentable, CustomStringConvertible {
-    /// The number that the server knows it by.
+    /// The number by which the server identifies the lease.
     public let rawValue: Int64
 
-    /// The lease with this number.
+    /// Creates a lease ID from the server's number.
     public init(rawValue: Int64) { self.rawValue = rawValue }
 
-    /// In hexadecimal, as the tools show it.
+    /// The ID in hexadecimal, as the command line tools show it.
     public var description: String { String(rawValue, radix: 16) }
 }
 
-/// A key as it was at one revision.
+/// A key with its value and metadata, as they were at one revision.
 public struct KeyValue: Sendable, Hashable {
-    /// Without the client's namespace.
+    /// The key, without the prefix of the client's namespace.
     public let key: ByteString
-    /// Its value.
+    /// The value stored under the key.
     public let value: ByteString
-    /// The revision that created it.
+    /// The revision at which the key was created.
     public let createRevision: Int64
-    /// The revision that changed it last.
+    /// The revision at which the key was last changed.
     public let modRevision: Int64
-    /// How often it has been put since it was created.
+    /// The number of times that the key has been put since it was created.
     public let version: Int64
-    /// The lease that it ends with.
+    /// The lease that the key is attached to, if any.
     public let lease: LeaseID?
 
-    /// A value for tests of a program.
+    /// Creates an entry for use in a program's tests.
     public init(
         key: ByteString, value: ByteString, createRevision: Int64 = 1, modRevision: Int64 = 1, version: Int64 = 1,
         lease: LeaseID? = nil
@@ -50,16 +50,16 @@ public struct KeyValue: Sendable, Hashable {
     }
 }
 
-/// The first keys of a range.
+/// The result of a limited range read: the first keys of the range, and the total count.
 public struct Page: Sendable, Hashable {
-    /// In the order of their keys.
+    /// The entries that were read, sorted by key.
     public let entries: [KeyValue]
-    /// The revision at which they were read.
+    /// The revision at which the entries were read.
     public let revision: Int64
     /// The number of keys in the whole range.
     public let count: Int
 
-    /// A value for tests of a program.
+    /// Creates a page for use in a program's tests.
     public init(entries: [KeyValue], revision: Int64, count: Int? = nil) {
         self.entries = entries
         self.revision = revision
@@ -73,10 +73,10 @@ public struct Page: Sendable, Hashable {
     }
 }
 
-/// How new the result of a read is.
+/// Selects how up to date the result of a read must be.
 public enum Consistency: Sendable {
-    /// It has every change that was acknowledged before the read began.
+    /// The read sees every write that was acknowledged before the read began.
     case linearizable
-    /// It is what one member has, which answers without a quorum.
+    /// One member answers the read from its own state without a quorum, so the result may be stale.
     case serializable
 }

@@ -1,7 +1,8 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The namespace that a value is bound to, if any. One that a program makes equals one from a client without a prefix.
+/// The key prefix that a `Condition` or an `Ownership` is bound to, if any. No prefix compares equal to an empty
+/// prefix, so a value that a program creates equals one from a client without a namespace.
 struct Namespace: Sendable, Hashable {
     var prefix: ByteString?
 
@@ -10,15 +11,16 @@ struct Namespace: Sendable, Hashable {
     func hash(into hasher: inout Hasher) { hasher.combine(prefix ?? "") }
 }
 
-/// What must hold of a key for a ``Transaction`` to succeed. The numbers of a missing key are 0.
+/// A comparison on a key that must hold for a ``Transaction`` to succeed. For a missing key, the version, the revisions
+/// and the lease count as 0.
 public struct Condition: Sendable, Hashable {
-    /// How what is stored relates to what is given.
+    /// The operator of a comparison, with the stored value on the left and the given value on the right.
     public enum Relation: Sendable { case equal, notEqual, less, greater }
 
     fileprivate let key: ByteString
     /// The namespace of the key, if it is not that of the client that commits.
     var namespace: Namespace = Namespace()
-    /// Without its key.
+    /// The protobuf comparison without its key, which is filled in at the commit.
     fileprivate var compare: Etcdserverpb_Compare = Etcdserverpb_Compare()
 
     private init(
@@ -37,13 +39,13 @@ public struct Condition: Sendable, Hashable {
             }
     }
 
-    /// The key exists.
+    /// Returns a condition that holds if the key exists.
     public static func exists(_ key: ByteString) -> Condition { version(of: key, .greater, 0) }
 
-    /// The key does not exist.
+    /// Returns a condition that holds if the key does not exist.
     public static func isMissing(_ key: ByteString) -> Condition { version(of: key, .equal, 0) }
 
-    /// Compares the value. It never holds for a missing key.
+    /// Returns a condition on the key's value. The condition never holds for a missing key.
     public static func value(of key: ByteString, _ relation: Relation, _ value: ByteString) -> Condition {
         Condition(key, relation, .value, .value(value.data))
     }
@@ -63,7 +65,7 @@ public struct Condition: Sendable, Hashable {
         Condition(key, relation, .mod, .modRevision(revision))
     }
 
-    /// The key is attached to this lease, or to none.
+    /// Returns a condition that holds if the key is attached to `lease`, or to no lease if `lease` is nil.
     public static func lease(of key: ByteString, is lease: LeaseID?) -> Condition {
         Condition(key, .equal, .lease, .lease(lease?.rawValue ?? 0))
     }
@@ -77,7 +79,7 @@ public struct Condition: Sendable, Hashable {
 public struct Transaction: Sendable, Hashable {
     /// A step of a transaction.
     public enum Operation: Sendable, Hashable {
-        /// Reads keys, with the changes of the steps before it.
+        /// Reads keys, including the changes that earlier steps of the transaction made.
         case get(KeyRange)
         /// Writes a key.
         case put(ByteString, ByteString, lease: LeaseID? = nil)
@@ -102,16 +104,17 @@ public struct Transaction: Sendable, Hashable {
     /// Adds steps for the case that all conditions hold.
     public func then(_ operations: Operation...) -> Transaction { then(operations) }
 
-    /// Adds a list of steps for that case.
+    /// Adds a list of steps for the case that all conditions hold.
     public func then(_ operations: [Operation]) -> Transaction { changed { $0.success += operations } }
 
     /// Adds steps for the case that a condition does not hold.
     public func otherwise(_ operations: Operation...) -> Transaction { otherwise(operations) }
 
-    /// Adds a list of steps for that case.
+    /// Adds a list of steps for the case that a condition does not hold.
     public func otherwise(_ operations: [Operation]) -> Transaction { changed { $0.failure += operations } }
 
-    /// Its deletes return no ``TransactionResult/entries``, so they need no permission to read and fetch no values.
+    /// Returns a transaction whose deletes report no ``TransactionResult/entries``, so they need no read permission and
+    /// fetch no values.
     public func withoutDeletedEntries() -> Transaction { changed { $0.returnsDeleted = false } }
 
     private func changed(_ change: (inout Transaction) -> Void) -> Transaction {
@@ -121,16 +124,16 @@ public struct Transaction: Sendable, Hashable {
     }
 }
 
-/// What a ``Transaction`` has done.
+/// The result of committing a ``Transaction``.
 public struct TransactionResult: Sendable, Hashable {
     /// Whether all conditions held.
     public let succeeded: Bool
-    /// The revision of its changes, or the one that it has read.
+    /// The revision of the transaction's writes, or the revision that it read at if it changed nothing.
     public let revision: Int64
     /// For each step that was taken, the keys that it has read or deleted; none for a put.
     public let entries: [[KeyValue]]
 
-    /// A value for tests of a program.
+    /// Creates a transaction result for use in a program's tests.
     public init(succeeded: Bool, revision: Int64, entries: [[KeyValue]] = []) {
         self.succeeded = succeeded
         self.revision = revision

@@ -1,12 +1,13 @@
-/// The reads and writes of one run of ``EtcdClient/transact(isolation:_:)``. Pass it on as `inout`: the reads of a copy
-/// would guard nothing.
+/// Collects the reads and writes of one run of the body of ``EtcdClient/transact(isolation:_:)``. Pass the draft to
+/// other functions as `inout`. It is noncopyable because the commit would not check the reads of a copy.
 public struct TransactionDraft: ~Copyable, Sendable {
     private let client: EtcdClient
-    /// That of the first read.
+    /// The revision of the first read. All later reads use the same revision.
     private var revision: Int64?
     private var reads: [ByteString: KeyValue?] = [:]
     private var writes: [ByteString: (value: ByteString, lease: LeaseID?)?] = [:]
-    /// The revision was compacted, so that what the body has made of a failed read does not count.
+    /// Whether a read failed because its revision was compacted. The body's result is then discarded, even if the body
+    /// caught the error.
     fileprivate var isOutdated: Bool = false
 
     fileprivate init(_ client: EtcdClient) { self.client = client }
@@ -26,7 +27,7 @@ public struct TransactionDraft: ~Copyable, Sendable {
         }
     }
 
-    /// The same for a value that is JSON.
+    /// Reads a key like ``get(_:)``, and decodes its value as JSON.
     public mutating func get<Value: Decodable>(_ key: ByteString, as type: Value.Type) async throws -> Value? {
         try await get(key)?.decode(as: type)
     }
@@ -44,7 +45,8 @@ public struct TransactionDraft: ~Copyable, Sendable {
     /// Deletes a key at the commit.
     public mutating func delete(_ key: ByteString) { writes[key] = .some(nil) }
 
-    /// Nil if it has only read, which it did at one revision.
+    /// The transaction that commits the writes if no key that was read has changed. It is nil if the draft has no
+    /// writes, because reads at a single revision are already consistent.
     fileprivate var transaction: Transaction? {
         guard !writes.isEmpty else { return nil }
         let unchanged = reads.sorted { $0.key < $1.key }.map { key, entry in
@@ -58,8 +60,9 @@ public struct TransactionDraft: ~Copyable, Sendable {
 }
 
 extension EtcdClient {
-    /// Runs `body` on the keys of one revision, and commits its writes if nothing that it has read has changed
-    /// meanwhile; else runs it again. This is serializable software transactional memory, as Go's `concurrency.NewSTM`.
+    /// Runs `body` on the keys of one revision, and commits its writes if no key that it read has changed meanwhile. On
+    /// a conflict, `body` runs again. This is serializable software transactional memory, like Go's
+    /// `concurrency.NewSTM`.
     ///
     /// ```swift
     /// try await client.transact { keys in
@@ -68,8 +71,8 @@ extension EtcdClient {
     ///     if let job { keys.put("doing/1", job) }
     /// }
     /// ```
-    /// It may read, and write, as many keys as the members' `--max-txn-ops` allows, 128 by default.
-    /// - Throws: what `body` throws, and then nothing is written; what ``commit(_:)`` throws.
+    /// `body` may read, and write, as many keys as the members' `--max-txn-ops` allows, 128 by default.
+    /// - Throws: any error of `body`, in which case nothing is written; any error of ``commit(_:)``.
     @discardableResult public func transact<Result>(
         isolation: isolated (any Actor)? = #isolation, _ body: (inout TransactionDraft) async throws -> Result
     ) async throws -> Result {
@@ -85,7 +88,7 @@ extension EtcdClient {
                 guard let transaction = draft.transaction else { return result }
                 if try await commit(transaction).succeeded { return result }
             }
-            // Rivals that all try again at once would mostly fail again.
+            // The backoff is random, because conflicting writers that all retry at once would mostly conflict again.
             try await Task.sleep(for: pause * Double.random(in: 0...1))
             pause = min(pause * 2, .milliseconds(100))
         }

@@ -1,14 +1,14 @@
-/// The keys of a range at one revision.
+/// A local copy of all keys of a range at one revision, as ``EtcdClient/mirror(_:)`` yields it.
 public struct MirrorState: Sendable, Equatable {
-    /// By key.
+    /// The entries of the range, indexed by key.
     public fileprivate(set) var entries: [ByteString: KeyValue] = [:]
-    /// The revision at which the range was so; 0 if it has not been read yet.
+    /// The revision at which the range had these entries; 0 if the range has not been read yet.
     public fileprivate(set) var revision: Int64 = 0
-    /// Why the range may have changed since without being reported. Only
-    /// ``EtcdClient/mirror(_:reportsLostContact:)`` sets it.
+    /// The error with which the mirror lost contact with the cluster, if this state may be stale. Only
+    /// ``EtcdClient/mirror(_:reportsLostContact:)`` sets this property.
     public fileprivate(set) var lostContact: ClientError?
 
-    /// A value for tests of a program.
+    /// Creates a mirror state for use in a program's tests.
     public init(_ entries: [KeyValue] = [], revision: Int64, lostContact: ClientError? = nil) {
         for entry in entries { self.entries[entry.key] = entry }
         self.revision = revision
@@ -17,13 +17,16 @@ public struct MirrorState: Sendable, Equatable {
 }
 
 extension EtcdClient {
-    /// The keys of a range, at first and after each change. After a compaction that the iteration has missed, and after
-    /// a restore of the cluster, it reads them again. A state that is kept beyond the next one is copied.
+    /// Yields all keys of a range, first as they are now and then after each change.
+    ///
+    /// The mirror reads the keys again if a compaction overtakes it or the cluster is restored. Keeping a state while
+    /// the next one is produced costs a copy of its entries.
     public func mirror(_ keys: KeyRange) -> Responses<MirrorState> { mirror(keys, reportsLostContact: false) }
 
-    /// Like ``mirror(_:)``.
-    /// - Parameter reportsLostContact: repeats the state with ``MirrorState/lostContact`` when the mirror loses contact
-    ///   with the cluster, at the latest 15 seconds later by default, and without it once it has read all keys again.
+    /// Yields the keys of a range like ``mirror(_:)``, and can also report a loss of contact.
+    /// - Parameter reportsLostContact: whether to yield the state again with ``MirrorState/lostContact`` set when the
+    ///   mirror loses contact with the cluster, which it detects within 15 seconds by default. The property is nil
+    ///   again once the mirror has reread all keys.
     @_disfavoredOverload public func mirror(_ keys: KeyRange, reportsLostContact: Bool) -> Responses<MirrorState> {
         Responses(pulling: {
             var mirror = RangeMirror(client: self, keys: keys, reportsLostContact: reportsLostContact)
@@ -41,7 +44,8 @@ private struct RangeMirror {
     let reportsLostContact: Bool
     var state: MirrorState = MirrorState(revision: 0)
     var reader: WatchReader?
-    /// The revision behind which the watch has resumed, until the state has been compared with it.
+    /// The revision after which the watch has resumed. It is set until the state has been compared with the cluster's
+    /// keys at that revision.
     var unconfirmed: Int64?
 
     mutating func next() async throws -> MirrorState {
@@ -59,7 +63,7 @@ private struct RangeMirror {
         }
     }
 
-    /// - Returns: whether there is a state to report.
+    /// Reads the range or handles the watch's next notice, and returns whether there is a new state to report.
     private mutating func step() async throws -> Bool {
         if let revision = unconfirmed {
             let isSame = state.lostContact == nil ? try await agrees(at: revision) : false
@@ -71,7 +75,8 @@ private struct RangeMirror {
         case .changes(let changes): for change in changes { apply(change.event) }
         case .lostContact(let error): return lose(error)
         case .resumed(let revision):
-            // A state that has been called stale must not be called fresh before it has all that it missed.
+            // A state that was reported as stale is reread, so that it is not reported as fresh while changes are still
+            // missing.
             if state.lostContact == nil { unconfirmed = revision } else { reader = nil }
             return false
         }
@@ -92,7 +97,8 @@ private struct RangeMirror {
         reader = WatchReader(client.subscribe(keys, from: point.revision + 1, seen: point), in: client.namespace)
     }
 
-    /// A cluster that was restored may have passed the revision again, with other changes, before the watch is back.
+    /// Returns whether the state matches the cluster's keys at `revision`. The revision alone proves nothing: a
+    /// restored cluster may have passed it again, with different changes, before the watch resumed.
     private func agrees(at revision: Int64) async throws -> Bool {
         do {
             let page = try await client.page(keys, limit: Self.comparedKeys, at: revision)

@@ -10,38 +10,39 @@ public enum WatchEvent: Sendable, Hashable {
     case delete(ByteString, revision: Int64)
 }
 
-/// A change of a key, and what was there before.
+/// A watch event together with the key's previous entry.
 public struct KeyChange: Sendable, Hashable {
-    /// What has happened.
+    /// The put or the deletion that changed the key.
     public let event: WatchEvent
-    /// Nil for a new key, if previous values were not asked for, or if a compaction has dropped this one.
+    /// The key's entry before the change. It is nil if the key is new, if previous values were not requested, or if a
+    /// compaction has dropped the entry.
     public let previous: KeyValue?
 
-    /// A value for tests of a program.
+    /// Creates a key change for use in a program's tests.
     public init(_ event: WatchEvent, previous: KeyValue? = nil) {
         self.event = event
         self.previous = previous
     }
 }
 
-/// What ``EtcdClient/updates(of:from:withPreviousValues:)`` reports.
+/// An element of ``EtcdClient/updates(of:from:withPreviousValues:)``: key changes, or news about the connection.
 public enum WatchUpdate: Sendable, Hashable {
     /// The changes of one revision.
     case changes([KeyChange])
-    /// Changes may happen from now on that are reported only later. The client keeps trying.
+    /// The watch has lost contact with the cluster, so changes will be reported late. The client keeps retrying.
     case lostContact(ClientError)
     /// A member serves the watch again. The changes that were missed come next.
     case regainedContact
 }
 
 extension EtcdClient {
-    /// The changes of keys, each revision whole in one element, in order.
+    /// Watches a range of keys. Each element holds all changes of one revision, and revisions arrive in order.
     ///
-    /// The watch goes on at another member after any failure, for as long as it takes, and neither loses nor repeats a
-    /// change; ``updates(of:from:withPreviousValues:)`` also tells of such times. The server holds back what is not
-    /// asked for, beyond 1 MiB. The iteration throws ``ClientError/Code/compacted`` if changes that it needs are no
-    /// longer in the history.
-    /// - Parameter revision: the first to report; nil for all changes after this call has returned.
+    /// After any failure the watch resumes at another member, however long that takes, and neither loses nor repeats a
+    /// change. ``updates(of:from:withPreviousValues:)`` also reports such interruptions. The client buffers 1 MiB for a
+    /// slow reader, and the server holds back the rest. The iteration throws ``ClientError/Code/compacted`` if changes
+    /// that it needs are no longer in the history.
+    /// - Parameter revision: the first revision to report; nil for all changes after this call has returned.
     public func watch(_ keys: KeyRange, from revision: Int64? = nil) async throws -> Responses<[WatchEvent]> {
         let updates = try await updates(of: keys, from: revision)
         return Responses(pulling: {
@@ -82,7 +83,7 @@ extension EtcdClient {
         })
     }
 
-    /// Where the cluster stands.
+    /// Returns the cluster's ID and current revision, from a linearizable count of `keys`.
     func point(_ keys: KeyRange) async throws -> WatchTable.Point {
         var request = rangeRequest(keys)
         request.countOnly = true
@@ -101,20 +102,20 @@ extension EtcdClient {
         create.startRevision = revision
         create.prevKv = withPreviousValues
         create.filters = onlyDeletions ? [.noput] : []
-        // They keep a quiet watch ahead of compactions.
+        // Progress notifications keep the resume revision of a quiet watch ahead of compactions.
         create.progressNotify = true
-        // A watch that has paused gets up to 1,000 revisions at once from etcd.
+        // Responses may need fragments, because etcd sends up to 1,000 revisions at once to a watch that was paused.
         create.fragment = true
         return watches.subscribe(create, seen: seen)
     }
 
     package func subscribe(_ create: Etcdserverpb_WatchCreateRequest) -> Subscription { watches.subscribe(create) }
 
-    /// Asks the member for its revision, which all watches then get.
+    /// Sends a progress request. All watches of the client then receive the member's current revision.
     package func requestProgress() { watches.requestProgress() }
 
     /// Runs one watch on streams of its own, until it is cancelled by its task or by the server.
-    /// - Parameter progress: called again and again; when it returns, the member is asked for its revision.
+    /// - Parameter progress: called in a loop. Each time it returns, a progress request is sent to the member.
     package func watch(
         _ create: Etcdserverpb_WatchCreateRequest, progress: @escaping @Sendable () async throws -> Void,
         receive: (Etcdserverpb_WatchResponse) async throws -> Void
@@ -129,8 +130,8 @@ extension EtcdClient {
             }
         }
         defer { asking.cancel() }
-        // etcd up to 3.5.7 answers a request for progress while it searches old events, but creates no watch meanwhile.
-        // So the next request is sent behind the creation of one.
+        // etcd up to 3.5.7 answers a progress request while it is still searching old events, but it creates no watch
+        // during that search. So a dummy watch serves as a barrier: the next progress request waits for its creation.
         var barrier: Etcdserverpb_WatchCreateRequest = create
         barrier.startRevision = 0
         barrier.filters = [.noput, .nodelete]
@@ -142,7 +143,7 @@ extension EtcdClient {
     }
 }
 
-/// Cuts the responses of a watch into revisions.
+/// Reads the responses of a watch and splits their events into one step for each revision.
 struct WatchReader {
     enum Step {
         case changes([KeyChange])

@@ -4,7 +4,8 @@ package import MartletEtcdProto
 internal import SwiftProtobuf
 internal import Synchronization
 
-/// Runs the streams of a `WatchTable`, each in a task of its own, and wakes the readers.
+/// Performs the I/O for a `WatchTable`: runs each of its gRPC streams in a task, and wakes the readers of its watches.
+/// `subscribe` adds a watch.
 final class SharedWatches: Sendable {
     private typealias StreamID = WatchTable.StreamID
     private typealias Requests = AsyncStream<Etcdserverpb_WatchRequest>
@@ -16,10 +17,12 @@ final class SharedWatches: Sendable {
         var hasContact: Bool = true
     }
 
-    /// Keeps a member that ends each stream at once from being asked in a tight loop.
+    /// The minimum time between opening a stream and replacing it. It prevents a tight retry loop against a member that
+    /// closes each stream at once.
     private static let shortestStream: Duration = .milliseconds(100)
 
-    /// A member ends a stream three election timeouts after the loss of its leader, and tells its progress until then.
+    /// The interval between progress requests. It is short because a member that has lost its leader reports progress
+    /// for only three election timeouts, and then closes the stream.
     private static let progressInterval: Duration = .seconds(1)
 
     let departures: Departures = Departures()
@@ -60,7 +63,8 @@ final class SharedWatches: Sendable {
         }
     }
 
-    /// Other tasks are touched after the lock is released: their cancellation takes it while it holds theirs.
+    /// Changes the state under the lock, and carries out the table's actions. Other tasks are resumed or cancelled only
+    /// after the lock is released, because a cancellation handler takes this lock while it holds its task's lock.
     private func change<Result>(_ body: (inout State) throws -> Result) rethrows -> Result {
         var effects: [() -> Void] = []
         let result = try state.withLock { state in
@@ -136,7 +140,7 @@ final class SharedWatches: Sendable {
         }
     }
 
-    /// Keeps quiet watches ahead of compactions, so that they can resume.
+    /// Requests progress periodically, so that quiet watches stay ahead of compactions and can resume.
     private func followProgress(_ stream: StreamID, of opening: Attempt) async throws {
         var isExact: Bool? = connections.configuration.keepaliveInterval == nil ? false : nil
         while isExact != false {
@@ -147,7 +151,8 @@ final class SharedWatches: Sendable {
         try await Latch().wait()
     }
 
-    /// - Returns: nil if the member does not answer for now.
+    /// Returns whether the member's version sends progress only after all earlier events, or nil if the member does not
+    /// answer for now.
     private func hasExactProgress(_ endpoint: Endpoint) async -> Bool? {
         do {
             let status: Etcdserverpb_StatusResponse = try await connections.attempting(
@@ -159,7 +164,8 @@ final class SharedWatches: Sendable {
         }
     }
 
-    /// A member whose disk hangs may answer pings and know a leader, and send no more events.
+    /// Checks periodically with a linearizable read that the stream's member still serves, and throws if it does not. A
+    /// member whose disk hangs may still answer pings and know a leader, but send no more events.
     private func check(_ stream: StreamID, of opening: Attempt, reading key: ByteString) async throws {
         let settings = connections.configuration
         let endpoint = opening.endpoint
@@ -175,13 +181,14 @@ final class SharedWatches: Sendable {
                     try await connections.catchUp($0, reading: key)
                 }
             } catch let error as ClientError where error.code == .unauthenticated {
-                // The password has been changed, which ends no watch.
+                // A failed login is ignored: the password has been changed, which does not end existing watches.
             } catch let error as ClientError where error.code == .refused {
                 throw ClientError(.unavailable, "\(endpoint.name): \(error)")
             }
-            // A stream to a proxy outlasts a restore.
+            // A stream to a proxy survives a restore of the cluster, so the history is compared explicitly.
             if point.contradicts(reached) { throw ClientError(.unavailable, "\(endpoint.name) has another history") }
-            // Behind a balancer the answer was then perhaps another member's.
+            // If the connection was replaced, a load balancer may have sent the read to another member than the
+            // stream's.
             guard opening.dial.link?.connectedSince != nil else {
                 throw ClientError(.unavailable, "\(endpoint.name): the connection has been replaced")
             }
@@ -192,7 +199,7 @@ final class SharedWatches: Sendable {
     }
 }
 
-/// One watch, for one reader. It ends with this object.
+/// The reader's handle for one watch. Read from it with `next()`; releasing the handle cancels the watch.
 package final class Subscription: Sendable {
     private let id: WatchTable.WatchID
     private let watches: SharedWatches
@@ -209,7 +216,8 @@ package final class Subscription: Sendable {
         return try await watches.next(of: id)
     }
 
-    /// Also passes on the response that ends the watch, and none that only confirms it.
+    /// Calls `receive` for each response of the watch. This includes the response that ends the watch, but not the
+    /// confirmation of its creation.
     package func forEach(_ receive: (Etcdserverpb_WatchResponse) async throws -> Void) async throws -> Never {
         while true { if case .response(let response) = try await next() { try await receive(response) } }
     }

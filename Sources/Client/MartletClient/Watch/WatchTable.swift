@@ -3,25 +3,26 @@ package import MartletEtcdProto
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// What a watch tells its reader, in order.
+/// An item that a watch delivers to its reader. Notices arrive in order.
 package enum WatchNotice: Sendable, Equatable {
-    /// With events, with progress, or with the revision of a compaction that has ended the watch.
+    /// A response that carries events, progress, or the revision of a compaction that has ended the watch.
     case response(Etcdserverpb_WatchResponse)
     case lostContact(ClientError)
-    /// A member has taken the watch up again, behind this revision. Also after a pause.
+    /// A member has resumed the watch after this revision, following a loss of contact or a pause for a slow reader.
     case resumed(after: Int64)
 }
 
-/// The watches of a client, and the streams that they share. Pure: `SharedWatches` carries out its actions.
+/// The state machine that multiplexes a client's watches onto shared gRPC streams. It does no I/O: `SharedWatches`
+/// feeds it events and carries out its actions.
 ///
-/// 1. New watches join the `current` stream. Others remain only because their token has gone stale, which ends no
-///    watch; resuming a quiet watch needlessly could run into a compaction.
-/// 2. A stream has one request to create a watch open at a time, because a refusal does not name its watch.
-/// 3. A stream is always read. A watch whose reader falls behind is cancelled, and created again when that has caught
-/// up.
+/// 1. New watches join the `current` stream. Older streams exist only because their token has gone stale. They stay
+///    open because a stale token ends no watch, and needlessly resuming a quiet watch could run into a compaction.
+/// 2. A stream has at most one create request in flight, because a refusal does not name its watch.
+/// 3. A stream is always read. A watch whose reader falls behind is cancelled at the server, and is created again when
+///    the reader has caught up.
 package struct WatchTable {
     package typealias WatchID = Int
-    /// Later streams have greater numbers.
+    /// Identifies a stream. Streams that are opened later have greater IDs.
     package typealias StreamID = Int
 
     package enum Action: Equatable {
@@ -29,11 +30,11 @@ package struct WatchTable {
         case open(StreamID, key: ByteString)
         case send(StreamID, Etcdserverpb_WatchRequest)
         case close(StreamID)
-        /// `take` has something for it.
+        /// Wakes the watch's reader, because `take` now has a notice or an error for it.
         case wake(WatchID)
     }
 
-    /// A point in the history of a cluster; zeros where it is not known.
+    /// A cluster's ID and a revision in its history, used to detect a restore. A field is 0 if it is not known.
     package struct Point: Sendable {
         var cluster: UInt64
         var revision: Int64
@@ -43,28 +44,32 @@ package struct WatchTable {
             self.revision = revision
         }
 
-        /// Whether a linearizable read that has found this is of another history than a point seen before it began.
+        /// Whether this point, the result of a linearizable read, belongs to a different history than `earlier`, which
+        /// was seen before that read began.
         func contradicts(_ earlier: Point) -> Bool {
             revision > 0 && (revision < earlier.revision || earlier.cluster != 0 && earlier.cluster != cluster)
         }
     }
 
     private struct Watch {
-        /// Its start is the next revision that it needs; 0 until a watch of the future has been created.
+        /// The request that creates or resumes the watch. Its start revision is the next one that the watch needs, or 0
+        /// until a watch without a start revision has been created.
         var create: Etcdserverpb_WatchCreateRequest
-        /// The furthest that the cluster is known to have come.
+        /// The newest point that this watch knows the cluster to have reached.
         var seen: Point
-        /// The first stream that was opened after that.
+        /// The ID of the first stream opened after `seen` was recorded. Only such streams can be checked against
+        /// `seen`.
         var seenBefore: StreamID
-        /// Nil while it is paused, and after its end.
+        /// The stream that carries the watch; nil while the watch is paused and after it has ended.
         var stream: StreamID?
-        /// Its number at the member, once it is created there.
+        /// The watch ID at the member; nil until the member has created the watch.
         var number: Int64?
-        /// The stream's token was checked before the watch joined it, and may have gone stale since.
+        /// Whether the watch joined a stream that was already open, whose token may therefore have gone stale.
         var joinedLate: Bool = false
         var staleTokens: Int = 0
         var wasCreated: Bool = false
-        /// At its creation: the member's revision, and how many requests for progress the stream had sent.
+        /// The member's revision when the watch was created, and the number of progress requests that the stream had
+        /// sent by then.
         var creation: (revision: Int64, progressRequests: Int) = (0, 0)
         var hasContact: Bool = true
         var notices: CircularBuffer<WatchNotice> = CircularBuffer(initialCapacity: 1)
@@ -73,7 +78,7 @@ package struct WatchTable {
         var fragments: [Mvccpb_Event] = []
         var failure: ClientError?
 
-        /// It has had all changes up to this revision.
+        /// Records that the watch has received all changes up to the revision `reached`.
         mutating func advance(to reached: Int64, before nextStream: StreamID) {
             create.startRevision = max(create.startRevision, reached + 1)
             if reached > seen.revision {
@@ -84,36 +89,37 @@ package struct WatchTable {
     }
 
     private struct Stream {
-        /// What the read at its beginning has found; nil until it is open.
+        /// The result of the linearizable read that preceded the stream; nil until the stream is open.
         var start: Point?
         var members: Set<WatchID> = []
-        /// Those to create, and some that have left.
+        /// The watches that are waiting to be created. The queue may also hold watches that have since left the stream.
         var queue: CircularBuffer<WatchID> = []
         var creating: WatchID?
         var created: [Int64: WatchID] = [:]
         var progress: Progress = Progress()
         var reached: Point = Point()
-        /// Those that have found the open request.
+        /// The number of `isStuck` checks that have found the current create request unanswered.
         var checks: Int = 0
-        /// Nothing has come since the last of them.
+        /// Whether no response has arrived since the last `isStuck` check.
         var isQuiet: Bool = false
     }
 
-    /// A stream's requests for progress. etcd leaves them unanswered while a watch is behind it, or ahead of it.
+    /// The state of a stream's progress requests. etcd leaves such requests unanswered while any watch is behind or
+    /// ahead of its revision.
     private struct Progress {
-        /// The readers want one to be sent.
+        /// Whether a reader has asked for a progress request that has not been sent yet.
         var isWanted: Bool = false
-        /// The answers that the readers are to get.
+        /// The number of progress responses that must still be forwarded to the readers.
         var owed: Int = 0
         var requests: Int = 0
         var answers: Int = 0
-        /// The member answers only behind the events.
+        /// Whether the member sends a progress response only after all earlier events.
         var isExact: Bool = false
-        /// etcd's proxy logs an error for each.
+        /// Whether the stream goes to etcd's proxy, which logs an error for each progress request.
         var isUnsupported: Bool = false
     }
 
-    /// What a watch holds for its reader before it is paused.
+    /// The number of bytes that a watch buffers for its reader before the watch is paused.
     package static let maxWaitingBytes: Int = 1 << 20
     package static let maxStreams: Int = 8
     private static let maxStaleTokens: Int = 5
@@ -123,7 +129,8 @@ package struct WatchTable {
     private var current: StreamID?
     private var nextWatch: WatchID = 1
     private var nextStream: StreamID = 1
-    /// Not 0: etcd up to 3.5.4 drops the events of that watch when it refuses another.
+    /// The next watch ID to request. It starts at 1, because etcd up to 3.5.4 drops the events of watch 0 when it
+    /// refuses another watch.
     private var nextNumber: Int64 = 1
     private var actions: [Action] = []
     private let canLogIn: Bool
@@ -149,7 +156,7 @@ package struct WatchTable {
         watches[id] = nil
     }
 
-    /// - Returns: nil if the reader has to wait.
+    /// Returns the watch's next notice or its final error, or nil if the reader has to wait.
     package mutating func take(_ id: WatchID) -> Result<WatchNotice, ClientError>? {
         guard let notice = watches[id]?.notices.popFirst() else { return watches[id]?.failure.map { .failure($0) } }
         watches[id]?.bytes -= Self.size(of: notice)
@@ -161,7 +168,7 @@ package struct WatchTable {
         watches[id].map { !$0.notices.isEmpty || $0.failure != nil } ?? false
     }
 
-    /// All watches get the answer.
+    /// Requests progress on every stream. All watches receive the response.
     package mutating func requestProgress() {
         for stream in streams.keys.sorted() {
             streams[stream]?.progress.isWanted = true
@@ -177,21 +184,23 @@ package struct WatchTable {
         sendNext(on: stream)
     }
 
-    /// Older versions of etcd may answer a request for progress ahead of the events.
+    /// Returns whether this version of etcd sends progress only after all earlier events. Older versions may send it
+    /// first.
     package static func hasExactProgress(version: String) -> Bool {
         let numbers: [Int] = version.split { $0 == "." || $0 == "-" }.prefix(3).compactMap { Int($0) }
         guard numbers.count == 3 else { return false }
         return !numbers.lexicographicallyPrecedes(numbers[1] == 4 ? [3, 4, 31] : [3, 5, 13])
     }
 
-    /// Asks a member with exact progress how far it is. The watches will resume from there; their readers see nothing.
+    /// Sends a progress request to a member with exact progress. The response advances the revision from which the
+    /// watches would resume; their readers do not see it.
     package mutating func advanceQuietWatches(on stream: StreamID) {
         streams[stream]?.progress.isExact = true
         guard streams[stream].map({ $0.creating == nil && !$0.progress.isUnsupported }) == true else { return }
         sendProgressRequest(on: stream)
     }
 
-    /// Its watches go on elsewhere.
+    /// Handles a transient failure of a stream by moving its watches to another stream.
     package mutating func broke(_ stream: StreamID, _ error: ClientError) {
         for id in closeStream(stream) {
             if watches[id]?.hasContact == true { notify(id, .lostContact(error)) }
@@ -200,25 +209,26 @@ package struct WatchTable {
         }
     }
 
-    /// Another stream would fare no better.
+    /// Handles a permanent failure of a stream by ending its watches, since another stream would fail in the same way.
     package mutating func failed(_ stream: StreamID, _ error: ClientError) {
         for id in closeStream(stream) { end(id, error) }
     }
 
-    /// Called at intervals: whether the member leaves a request to create a watch unanswered.
+    /// Returns whether the member has left a create request unanswered for too long. Call this at regular intervals.
     package mutating func isStuck(_ stream: StreamID) -> Bool {
         guard let (checks, isQuiet) = streams[stream].flatMap({ $0.creating == nil ? nil : ($0.checks, $0.isQuiet) })
         else { return false }
         streams[stream]?.checks = checks + 1
         streams[stream]?.isQuiet = true
-        // On a slow link the answer may wait behind events.
+        // A busy stream gets more time, because on a slow link the answer may be queued behind events.
         return checks >= (isQuiet ? 1 : 3)
     }
 
-    /// The furthest that a stream has shown the cluster to be.
+    /// Returns the newest point of the cluster's history that this stream has shown.
     package func reached(by stream: StreamID) -> Point { streams[stream]?.reached ?? Point() }
 
-    /// - Throws: if the stream is to be replaced, because the member cannot serve a watch for now.
+    /// Handles a response that has arrived on a stream.
+    /// - Throws: a transient error if the member cannot serve a watch for now, so that the stream must be replaced.
     package mutating func received(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) throws(ClientError) {
         streams[stream]?.isQuiet = false
         if response.canceled, !response.cancelReason.isEmpty, case let error = Self.verdict(response).error,
@@ -263,7 +273,8 @@ package struct WatchTable {
         let nextStream = self.nextStream
         for id in ids where progress.isExact {
             change(id) { watch in
-                // In etcd the confirmation of a watch can overtake an answer from before its creation.
+                // In etcd, a watch's confirmation can overtake an older progress response, which must not advance that
+                // watch.
                 guard progress.answers > watch.creation.progressRequests || reached > watch.creation.revision,
                     watch.fragments.isEmpty
                 else { return }
@@ -276,7 +287,7 @@ package struct WatchTable {
     }
 
     private mutating func created(_ id: WatchID, _ response: Etcdserverpb_WatchResponse, _ stream: StreamID) {
-        // etcd's proxy chooses numbers of its own, from 0.
+        // Watch ID 0 reveals etcd's proxy, which ignores the requested IDs and assigns its own, starting at 0.
         if response.watchID == 0 { streams[stream]?.progress.isUnsupported = true }
         guard let watch = watches[id], watch.stream == stream else { return cancel(response.watchID, on: stream) }
         streams[stream]?.created[response.watchID] = id
@@ -302,12 +313,13 @@ package struct WatchTable {
 
     private mutating func refused(_ id: WatchID, _ verdict: Verdict, on stream: StreamID) {
         guard let watch = watches[id], watch.stream == stream else { return }
-        // etcd 3.5.1 calls a stale token a lack of permission.
+        // etcd 3.5.1 reports a stale token as "permission denied".
         let isStale = verdict.remedy == .newToken || verdict.error.code == .permissionDenied && watch.joinedLate
-        // A user whom a certificate names needs no log-in to get the current auth revision.
+        // A user who authenticates with a certificate can retry without a login to get the current auth revision.
         let mayRetry: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
         guard mayRetry, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
-        // A new stream's token has just passed a read, so only a further change of users or roles can make it old.
+        // An old auth revision does not count towards the retry limit: a new stream's token has just passed a read, so
+        // only a further change of users or roles can outdate it.
         if !(canLogIn && verdict.error.isOldAuthRevision) { watches[id]?.staleTokens += 1 }
         if current == stream { current = nil }
         let waiting = [id] + (streams[stream]?.queue ?? [])
@@ -330,7 +342,8 @@ package struct WatchTable {
         var response = response
         var reached = response.header.revision
         if let first = response.events.first {
-            // An old member that is behind may begin before the revision that it was asked for.
+            // A lagging member of an old etcd version may send events from before the requested revision, so those are
+            // dropped.
             if first.kv.modRevision < next { response.events.removeAll { $0.kv.modRevision < next } }
             guard let last = response.events.last else { return }
             reached = last.kv.modRevision
@@ -347,7 +360,8 @@ package struct WatchTable {
     }
 
     private mutating func deliver(_ response: Etcdserverpb_WatchResponse, to id: WatchID) {
-        // A reader that keeps up is not paused for one large response.
+        // The buffer is checked before the response is added, so that one large response does not pause a reader that
+        // keeps up.
         let isFull = watches[id].map { $0.bytes >= Self.maxWaitingBytes } ?? false
         notify(id, .response(response))
         if isFull { detach(id) }
@@ -409,7 +423,7 @@ package struct WatchTable {
         }
     }
 
-    /// - Returns: the watches that it had, oldest first.
+    /// Closes a stream, and returns the watches that it carried, oldest first.
     private mutating func closeStream(_ stream: StreamID) -> [WatchID] {
         guard let members = streams.removeValue(forKey: stream)?.members.sorted() else { return [] }
         if current == stream { current = nil }

@@ -4,7 +4,7 @@ internal import NIOCore
 internal import NIOPosix
 
 extension ServerOptions {
-    /// Opens connections, all on one event loop, while `body` runs.
+    /// Runs `body` with `count` connections that share one event loop, and closes them afterwards.
     func withConnections<R: Sendable>(
         _ count: Int, _ body: (_ connections: [GRPCClientConnection], _ loop: any EventLoop) async throws -> R
     ) async throws -> R {
@@ -28,7 +28,7 @@ extension ServerOptions {
     }
 }
 
-/// The server's process on this machine.
+/// The option that identifies the server's process on this machine, so that its resource usage can be reported.
 struct ProcessOptions: ParsableArguments {
     @Option(help: "The server's process ID, if it runs on this machine, to report its processor time and memory.")
     var pid: Int?
@@ -38,7 +38,7 @@ struct ProcessOptions: ParsableArguments {
     }
 }
 
-/// Why a measurement is invalid.
+/// An error that makes a measurement invalid, such as a wrong response.
 struct LoadFailure: Error, CustomStringConvertible {
     let description: String
 }

@@ -15,7 +15,7 @@ struct Figure: CustomStringConvertible {
     init(_ name: String, _ value: Int, _ unit: String = "") { self.init(name, Double(value), unit) }
 }
 
-/// Latencies, with an error below 0.1 %.
+/// Records latencies and reports their quantiles, with an error below 0.1 %.
 struct LatencyHistogram {
     private var histogram: Histogram<UInt64> = Histogram()
 
@@ -24,7 +24,7 @@ struct LatencyHistogram {
 
     mutating func record(microseconds: Int) { histogram.record(UInt64(max(0, microseconds))) }
 
-    /// - Parameter quantile: 0…1.
+    /// Returns the latency at a quantile between 0 and 1.
     func microseconds(at quantile: Double) -> Int { Int(histogram.valueAtPercentile(100 * quantile)) }
 
     func figures(_ name: String) -> [Figure] {

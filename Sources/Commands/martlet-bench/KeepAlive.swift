@@ -39,7 +39,7 @@ extension MartletBench {
         }
 
         func run() async throws {
-            // A random range of IDs, so that runs do not collide.
+            // The lease IDs start at a random number, so that separate runs do not collide.
             let firstLease = Int64.random(in: 1...(1 << 62))
             var shape = try LoadOptions.parse([])
             shape.server = server
@@ -132,7 +132,7 @@ private final class KeepAliveRun {
         }
     }
 
-    /// Whether a `LeaseKeepAliveResponse` has a time to live.
+    /// Returns whether a `LeaseKeepAliveResponse` has a positive time to live, which means that the lease still exists.
     private static func isRenewed(_ message: [UInt8]) -> Bool {
         guard let seconds = try? WireMessage(message).unsigned(3) else { return false }
         return seconds > 0

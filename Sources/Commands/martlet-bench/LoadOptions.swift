@@ -1,6 +1,6 @@
 internal import ArgumentParser
 
-/// The target and the shape of the load.
+/// The command line options that set the server, the concurrency and the request sizes of a load.
 struct LoadOptions: ParsableArguments {
     @OptionGroup var server: ServerOptions
 

@@ -46,7 +46,7 @@ extension MartletBench {
 /// The state of a running measurement, confined to one event loop.
 final class OutageRun {
     struct Result: Sendable {
-        /// In milliseconds.
+        /// The longest time without an acknowledged put, in milliseconds.
         var longest: Int64
         var acknowledged: Int
     }
@@ -69,6 +69,7 @@ final class OutageRun {
     private var longest = TimeAmount.zero
     private var recovered: NIODeadline?
 
+    /// Sends puts to the addresses in turn, and measures the longest time without an acknowledgement.
     /// - Parameters:
     ///   - interval: milliseconds between two puts.
     ///   - gap: milliseconds without an acknowledgement, after which the run ends early.

@@ -5,17 +5,17 @@ internal import Platform
 /// The resources that a process on this machine has used so far, from `/proc`. Server and load generator share the
 /// processors, so elapsed time alone does not show which of them is the bottleneck.
 struct ProcessUsage: Sendable {
-    /// User and system time of all threads.
+    /// The user and system CPU time of all threads of the process.
     var processorSeconds: Double
-    /// How often its present threads have gone to sleep.
+    /// The number of times that the process's current threads have gone to sleep (voluntary context switches).
     var wakeUps: Int
-    /// Bytes of physical memory without file pages.
+    /// The resident memory of the process in bytes, excluding file pages.
     var anonymousBytes: Int
-    /// The most bytes of physical memory that it has had, with file pages.
+    /// The peak resident memory of the process in bytes, including file pages.
     var peakBytes: Int
 
-    /// - Parameter process: nil for this one.
-    /// - Returns: nil when there is no such process.
+    /// Reads the current usage of a process. Returns nil if there is no such process.
+    /// - Parameter process: the process ID; nil for the calling process.
     init?(of process: Int?) {
         let directory = "/proc/" + (process.map(String.init) ?? "self")
         var clock: clockid_t = 0
@@ -24,7 +24,7 @@ struct ProcessUsage: Sendable {
             clock_gettime(clock, &time) == 0, let status = Self.text(directory + "/status")
         else { return nil }
         processorSeconds = Double(time.tv_sec) + Double(time.tv_nsec) / 1e9
-        // "RssAnon:     12345 kB"; missing for a process that has ended.
+        // Parses a status line such as "RssAnon: 12345 kB". The line is missing if the process has exited.
         func number(_ name: String, in status: String) -> Int {
             let line: Substring? = status.split(separator: "\n").first { $0.hasPrefix(name) }
             return line?.split(whereSeparator: \.isWhitespace).dropFirst().first.flatMap { Int($0) } ?? 0
@@ -42,18 +42,18 @@ struct ProcessUsage: Sendable {
     }
 }
 
-/// Processor time and memory of server and load generator over a measurement.
+/// Measures the CPU time and memory that the server and the load generator use from the meter's creation on.
 struct UsageMeter {
     private let server: Int?
     private let before: (server: ProcessUsage?, own: ProcessUsage?)
 
-    /// - Parameter server: its process, if it is known.
+    /// - Parameter server: the server's process ID, if it is known.
     init(server: Int?) {
         self.server = server
         before = (server.flatMap { ProcessUsage(of: $0) }, ProcessUsage(of: nil))
     }
 
-    /// The processor time used since then, as lines of the report.
+    /// Returns the CPU time per operation since the meter was created, as lines of the report.
     /// - Parameters:
     ///   - count: the number of operations.
     ///   - thing: the name of an operation.
@@ -69,7 +69,7 @@ struct UsageMeter {
         return figures
     }
 
-    /// Growth of the server's memory in bytes since then; negative if it has shrunk.
+    /// The growth of the server's memory in bytes since the meter was created; negative if the memory has shrunk.
     var addedBytes: Int? {
         guard let before = before.server, let after = server.flatMap({ ProcessUsage(of: $0) }) else { return nil }
         return after.anonymousBytes - before.anonymousBytes

@@ -5,8 +5,10 @@ internal import NIOCore
 internal import NIOPosix
 
 extension MartletBench {
+    /// Measures how long many clients that connect at once wait for their first response.
+    ///
     /// The clients do as little work as possible, so that the server dominates the measurement: each sends its whole
-    /// request at once when its connection is open, and reads until its call has ended.
+    /// request as soon as its connection is open, and reads until its call has ended.
     struct Reconnect: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Measures how long many clients that connect at the same time wait for their first response.")
@@ -47,15 +49,15 @@ extension MartletBench {
     }
 }
 
-/// Clients that connect together, on one event loop.
+/// Connects many clients at the same time on one event loop, and measures how long each waits for a response.
 struct Crowd: Sendable {
     var address: SocketAddress
     var secure: (@Sendable (any Channel) throws -> Void)?
     var limit: TimeAmount
     var loop: any EventLoop
 
-    /// - Returns: the time from the first connection attempt to the response, for each client. All are disconnected
-    ///   afterwards.
+    /// Connects `count` clients, and disconnects them once all have a response.
+    /// - Returns: for each client, the time from the first connection attempt to its response.
     func connect(_ count: Int) async throws -> [TimeAmount] {
         let request = FirstCall.request
         let (waits, channels) = try await loop.flatSubmit {
@@ -90,7 +92,7 @@ private struct Overdue: Error, CustomStringConvertible {
     var description: String { "not all clients were answered within the limit" }
 }
 
-/// One call on its own connection: a read of one key.
+/// A minimal HTTP/2 client that reads one key on a connection of its own, and reports when the response has arrived.
 private final class FirstCall: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -99,7 +101,7 @@ private final class FirstCall: ChannelInboundHandler {
         var description: String { "the server has closed a connection or refused a call" }
     }
 
-    /// The client's part of the connection, from the preface to the end of the call on stream 1.
+    /// All bytes that the client sends, from the HTTP/2 preface to the end of the request on stream 1.
     static let request: ByteBuffer = {
         var message: [UInt8] = []
         Wire.appendBytesField(1, Array("greeting".utf8), to: &message)
@@ -108,7 +110,7 @@ private final class FirstCall: ChannelInboundHandler {
             (":method", "POST"), (":scheme", "http"), (":path", "/etcdserverpb.KV/Range"), (":authority", "bench"),
             ("content-type", "application/grpc"), ("te", "trailers"),
         ] {
-            // A literal field without indexing, RFC 7541 section 6.2.2.
+            // Each header is encoded as a literal field without indexing (RFC 7541 section 6.2.2).
             block += [0, UInt8(name.utf8.count)] + name.utf8 + [UInt8(value.utf8.count)] + value.utf8
         }
         var bytes = ByteBuffer(string: "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
@@ -118,7 +120,7 @@ private final class FirstCall: ChannelInboundHandler {
         return bytes
     }()
 
-    // RFC 9113 section 6.
+    // These frame types and flags are defined in RFC 9113 section 6.
     private static let data = UInt8(0)
     private static let headers = UInt8(1)
     private static let settings = UInt8(4)
@@ -139,7 +141,7 @@ private final class FirstCall: ChannelInboundHandler {
     private let start: NIODeadline
     private let answered: EventLoopPromise<TimeAmount>
     private var received = ByteBuffer()
-    /// A response with an error has no message.
+    /// Whether a DATA frame has arrived. An error response has none.
     private var hasMessage = false
 
     init(_ request: ByteBuffer, _ start: NIODeadline, _ answered: EventLoopPromise<TimeAmount>) {

@@ -23,7 +23,7 @@ extension MartletBench {
         }
 
         func run() async throws {
-            // From the first key on, to the end.
+            // A range whose key and end are both a zero byte covers all keys.
             var request: [UInt8] = []
             Wire.appendBytesField(1, [0], to: &request)
             Wire.appendBytesField(2, [0], to: &request)
@@ -43,7 +43,7 @@ extension MartletBench {
                     let response = try await connections[0].call(path: "/etcdserverpb.KV/Range", message: message).get()
                     let milliseconds = (NIODeadline.now() - start).nanoseconds / 1_000_000
                     sampler.cancel()
-                    // `kvs` of a `RangeResponse`.
+                    // Field 2 of a `RangeResponse` is `kvs`.
                     let keys = try WireMessage(response).contents(2).count
                     print(Figure("keys", keys))
                     print(Figure("response", response.count >> 10, "KiB"))

@@ -36,7 +36,7 @@ struct ServerOptions: ParsableArguments {
         return { try tls.install(on: $0, host: host) }
     }
 
-    /// How connections are opened.
+    /// Returns the configuration for new client connections, with TLS if it is enabled.
     func client() throws -> ClientConfiguration {
         var configuration = ClientConfiguration()
         configuration.secure = try secure()

@@ -3,7 +3,8 @@ internal import MartletHTTP2
 internal import NIOCore
 
 extension MartletBench {
-    /// Every watch must receive every event exactly once; the run fails if one is missing or repeated.
+    /// Measures the throughput, latency and memory of watches. The run fails unless every watch receives each of its
+    /// events exactly once.
     struct Watch: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract: "Puts watched keys and counts the events that arrive.",
@@ -55,11 +56,11 @@ extension MartletBench {
     }
 }
 
-/// The latencies of events.
+/// The latencies of watch events, measured from two starting points.
 struct EventLatencies: Sendable {
-    /// From the put's acknowledgement; 0 for an event that arrived before it.
+    /// The time from a put's acknowledgement to its event; 0 for an event that arrived before the acknowledgement.
     var sinceAcknowledged = LatencyHistogram()
-    /// From the time at which the put was due.
+    /// The time from a put's scheduled send time to its event.
     var sinceSent = LatencyHistogram()
 
     var figures: [Figure] {

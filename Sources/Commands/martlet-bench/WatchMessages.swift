@@ -1,12 +1,13 @@
 internal import MartletEtcdProto
 
-/// The messages of puts and watches. A value begins with the number of its put, which identifies its events.
+/// Encodes and decodes the messages of the watch benchmark. Each value begins with the sequence number of its put, so
+/// that an event can be matched to the put.
 enum WatchMessages {
     static let numberBytes = 8
 
     private static func key(_ number: Int) -> [UInt8] { Array("watched/".utf8) + decimalKey(number, size: 8) }
 
-    /// `WatchRequest` with a `WatchCreateRequest`.
+    /// Encodes a `WatchRequest` that creates a watch of the key with this number.
     static func create(key number: Int) -> [UInt8] {
         var create: [UInt8] = []
         Wire.appendBytesField(1, key(number), to: &create)
@@ -15,7 +16,7 @@ enum WatchMessages {
         return message
     }
 
-    /// `PutRequest`.
+    /// Encodes a `PutRequest` whose value begins with `number`.
     static func put(_ number: Int, key: Int, valueSize: Int) -> [UInt8] {
         var value = [UInt8](repeating: UInt8(ascii: "v"), count: valueSize)
         for i in 0..<numberBytes { value[i] = UInt8(truncatingIfNeeded: number >> (8 * i)) }
@@ -39,7 +40,7 @@ enum WatchMessages {
             guard let value = try event.message(2)?.byteString(5), value.count >= numberBytes else { continue }
             receive(value.prefix(numberBytes).reversed().reduce(0) { $0 << 8 | Int($1) })
         }
-        // A watch that the server refuses is both.
+        // `canceled` is checked first, because a refused watch has both `created` and `canceled` set.
         if try response.bool(4) { return .cancelled }
         return try response.bool(3) ? .created : .events
     }

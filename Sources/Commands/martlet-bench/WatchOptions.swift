@@ -1,6 +1,6 @@
 internal import ArgumentParser
 
-/// The shape of a load of watches.
+/// The command line options of the watch benchmark.
 struct WatchOptions: ParsableArguments {
     @OptionGroup var server: ServerOptions
     @OptionGroup var process: ProcessOptions

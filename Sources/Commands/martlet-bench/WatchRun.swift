@@ -7,7 +7,7 @@ final class WatchRun {
     private struct Put {
         var sent: NIODeadline
         var acknowledged: NIODeadline?
-        /// Number of events that have not arrived.
+        /// The number of watches that have not yet received this put's event.
         var missing: Int
     }
 
@@ -22,7 +22,7 @@ final class WatchRun {
     private let done: EventLoopPromise<EventLatencies>
     private var createdWatches = 0
     private var puts: [Put] = []
-    /// The first put of which events are missing.
+    /// The number of the oldest put whose events have not all arrived.
     private var oldest = 0
     private var latencies = EventLatencies()
     private var lastEvent = NIODeadline.now()
@@ -46,7 +46,7 @@ final class WatchRun {
 
     // MARK: Watches
 
-    /// - Returns: done when the server has confirmed all of them.
+    /// Creates all watches. The future completes when the server has confirmed every one.
     func createWatches() -> EventLoopFuture<Void> {
         let run = NIOLoopBound(self, eventLoop: loop)
         var streams: [GRPCClientStream] = []
@@ -109,7 +109,8 @@ final class WatchRun {
         }
     }
 
-    /// - Parameter time: the arrival time of its event.
+    /// Records the latencies of one event of a put.
+    /// - Parameter time: the arrival time of the event.
     private func recordLatency(_ put: Put, _ time: NIODeadline) {
         let acknowledged = min(put.acknowledged ?? time, time)
         latencies.sinceAcknowledged.record(microseconds: Int((time - acknowledged).nanoseconds / 1000))
@@ -118,7 +119,7 @@ final class WatchRun {
 
     // MARK: Puts
 
-    /// - Returns: completes when all events of all puts have arrived.
+    /// Sends all puts. The future completes when all their events have arrived.
     func put() -> EventLoopFuture<EventLatencies> {
         puts.reserveCapacity(options.count)
         lastEvent = .now()

@@ -2,12 +2,12 @@ internal import Foundation
 internal import MartletHTTP2
 internal import NIOCore
 
-/// The most nodes whose ``KubernetesMix`` three members carry: no call fails, 99 % of the renewals take less than
-/// 100 ms, and no watch is a second behind.
+/// A workload that searches for the largest number of Kubernetes nodes whose ``KubernetesMix`` three members sustain. A
+/// load is sustained if no call fails, 99 % of the renewals take less than 100 ms, and no watch lags by a second.
 struct Capacity: Sendable {
     static let unit: String = "nodes"
     private static let renewalMilliseconds: Int = 100
-    /// The search ends when a load that is not carried is at most so much higher than one that is.
+    /// The search ends when the lowest failing load is at most this factor above the highest sustained load.
     private static let precision: Double = 1.1
     private static let fewestNodes: Double = 200
 
@@ -15,7 +15,8 @@ struct Capacity: Sendable {
     static let throughCompaction: Capacity = Capacity(
         name: "capacity through a compaction", seconds: 40, compactions: .init(interval: 20, history: 5))
 
-    /// One trial with the API server's own compactions. The second of them is the first that removes much.
+    /// A single long trial with the API server's compaction schedule. It runs past the second compaction, which is the
+    /// first one that removes much.
     static let confirmation: Workload = Workload(
         name: "eleven minutes with mutual TLS",
         setting: Workload.Setting(members: 3, isFilled: true, isSecure: true, isShared: false), needsNodes: true
@@ -52,7 +53,8 @@ struct Capacity: Sendable {
         var best: (nodes: Double, outcome: KubernetesMix.Outcome)?
         var tooMany: Double?
         var nodes: Double = max(Self.fewestNodes, size.nodes ?? 10_000)
-        // A given start is probably near the result. The steps grow until the result lies between two loads.
+        // A given starting load is probably near the result, so the first step is small. The steps grow until the
+        // result lies between two loads.
         var step: Double = size.nodes == nil ? 2 : Self.precision
         while true {
             if let outcome = try await trial(nodes, on: cluster, size) {
@@ -81,7 +83,7 @@ struct Capacity: Sendable {
         ]
     }
 
-    /// - Returns: nil if the cluster does not carry so many nodes.
+    /// Runs the mix for this many nodes, and returns its outcome, or nil if the cluster does not sustain the load.
     private func trial(
         _ nodes: Double, on cluster: RunningCluster, _ size: Workload.Size
     ) async throws -> KubernetesMix.Outcome? {
@@ -89,7 +91,7 @@ struct Capacity: Sendable {
         let mix: KubernetesMix = KubernetesMix(
             nodes: nodes, seconds: seconds, compactions: compactions,
             renewalLimit: .milliseconds(Int64(Self.renewalMilliseconds)))
-        // Other errors, such as a wrong response, end the run.
+        // Only overload and gRPC errors count as a failed trial. Other errors, such as a wrong response, end the run.
         do {
             let outcome: KubernetesMix.Outcome = try await mix.run(on: cluster, size)
             let latency: Int = outcome.renewals.latencies.microseconds(at: 0.99) / 1000

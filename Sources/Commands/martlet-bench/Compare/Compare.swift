@@ -101,7 +101,8 @@ extension MartletBench {
             }
             for round in 1...rounds {
                 for group in groups {
-                    // Each server comes first in every other round, so that a drift of the machine favours none.
+                    // The order of the servers reverses each round, so that a drift in the machine's speed favours none
+                    // of them.
                     for server in round % 2 == 1 ? Array(programs.indices) : programs.indices.reversed() {
                         let start: Double? =
                             comparison.last(group[0].name, unit: Capacity.unit, of: server)
@@ -144,7 +145,7 @@ extension MartletBench {
             }
         }
 
-        /// "etcd 3.7.1", or the path of another program.
+        /// Returns the column title for a server binary: a name such as "etcd 3.7.1" for etcd, and otherwise its path.
         static func title(of program: String) throws -> String {
             let process = Process()
             let output = Pipe()

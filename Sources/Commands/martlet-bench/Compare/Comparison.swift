@@ -1,15 +1,15 @@
 internal import Foundation
 
-/// The figures of all rounds, as a table, as JSON and as a chart.
+/// Collects the samples of all servers and rounds, and renders them as a table, as JSON or as a chart.
 struct Comparison: Encodable {
     struct Row: Encodable {
         let name: String
         let unit: String
         let better: Sample.Better
-        /// By server, then by round.
+        /// The measured values, indexed by server and then by round.
         var values: [[Double]]
 
-        /// The first server's lead over this one in each round, ascending.
+        /// Returns the factor by which Martlet beats `server` in each round, sorted in ascending order.
         func ratios(of server: Int) -> [Double] {
             (better == .more ? zip(values[0], values[server]) : zip(values[server], values[0])).filter { $1 > 0 }.map {
                 $0 / $1
@@ -17,7 +17,7 @@ struct Comparison: Encodable {
         }
     }
 
-    /// Martlet first.
+    /// The titles of the compared servers. Martlet is the first.
     let servers: [String]
     let method: String
     private(set) var rows: [Row] = []
@@ -36,7 +36,7 @@ struct Comparison: Encodable {
         rows[row].values[server].append(sample.value)
     }
 
-    /// The server's figure of the newest round that has one.
+    /// Returns the server's most recent value of a figure, or nil if it has none yet.
     func last(_ name: String, unit: String, of server: Int) -> Double? {
         rows.first { $0.name == name && $0.unit == unit }?.values[server].last
     }
@@ -50,10 +50,10 @@ struct Comparison: Encodable {
         String(format: value >= 100 ? "%.0f" : value >= 1 ? "%.1f" : "%.2f", value)
     }
 
-    /// The median; empty for a server without this figure.
+    /// Returns a table cell with the median of `values`, or an empty cell if there are no values.
     private static func cell(_ values: [Double]) -> String { values.isEmpty ? "" : text(median(values)) }
 
-    /// Markdown.
+    /// The results as a Markdown table.
     var table: String {
         let peers: Range<Int> = 1..<servers.count
         var lines: [[String]] = [["work", "figure", servers[0]] + peers.flatMap { [servers[$0], "lead (range)"] }]
@@ -71,12 +71,12 @@ struct Comparison: Encodable {
         return lines.map { "| \($0.joined(separator: " | ")) |" }.joined(separator: "\n")
     }
 
-    /// SVG: the lead over the first peer in processor time, with its range.
+    /// An SVG bar chart of Martlet's lead over the first peer in CPU time, with the range over the rounds.
     var chart: String {
         let shown: [Row] = rows.filter {
             ($0.unit.hasSuffix("of processor") || $0.unit == "cores") && !$0.ratios(of: 1).isEmpty
         }
-        // Longer bars are cut off.
+        // These constants set the chart's scale. Bars for ratios above `longest` are cut off.
         let left: Double = 330
         let perUnit: Double = 20
         let longest: Double = 20

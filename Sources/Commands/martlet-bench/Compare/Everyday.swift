@@ -3,7 +3,8 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Three members at the rates of most Kubernetes clusters, where each request has a sync and wake-ups of its own.
+/// A workload that runs three members at the low request rates of most Kubernetes clusters. At these rates nothing is
+/// batched, so each request pays for its own sync and wake-ups.
 ///
 /// Requests come at random times, to all members in turn. Seven writes in ten renew a lease object of 0.5 KiB, the
 /// others update an object of 1 to 20 KiB. There are as many reads, and two watches with previous values at each
@@ -11,7 +12,7 @@ internal import NIOCore
 struct Everyday: Sendable {
     private static let keys: Int = 5000
 
-    /// Writes a second.
+    /// The number of writes per second. Reads come at the same rate.
     let rate: Int
     var isSecure: Bool = false
 
@@ -37,7 +38,7 @@ struct Everyday: Sendable {
             Traffic(Reads(resource: Workload.pods, keys: Self.keys), .random(perSecond, seed: 3)),
         ]
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
-        // Under writes it must include one of Martlet's checkpoints, which are up to 30 s apart.
+        // A run with writes must be long enough to include one of Martlet's checkpoints, which are up to 30 s apart.
         let seconds: Double = rate == 0 ? 5 * size.seconds : max(32, 10 * size.seconds)
         return try await cluster.withConnectionToEach { connections in
             let subjects: [Watchers.Subject] = [leases, objects].flatMap {

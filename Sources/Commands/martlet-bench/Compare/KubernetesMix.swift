@@ -2,21 +2,22 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-/// What three API servers bring for so many nodes: renewals of node leases, updates of objects, reads, lists, and
-/// watches with previous values. Each uses its own member, with a connection and a watch for each kind of object.
-/// Requests come at random times.
+/// Simulates the load of three Kubernetes API servers for a given number of nodes: renewals of node leases, updates of
+/// objects, reads, lists, and watches with previous values. Each API server uses its own member, with a connection and
+/// a watch for each kind of object. Requests come at random times.
 struct KubernetesMix {
     struct Outcome {
         let renewals: Traffic.Outcome
-        /// The longest time from when a change was due until a watch had it.
+        /// The longest delay between the scheduled time of a write and the arrival of its event at a watch.
         let watchLag: Duration
-        /// The members' processor seconds for each second of the load.
+        /// The CPU seconds that the members used for each second of the load.
         let cores: Double
-        /// The same for the load generator.
+        /// The CPU seconds that the load generator used for each second of the load.
         let generatorCores: Double
     }
 
-    /// A compaction after each `interval` of seconds, which keeps the last `history` seconds: at most that interval.
+    /// A compaction schedule: every `interval` seconds, a compaction keeps only the last `history` seconds. `history`
+    /// must not exceed `interval`.
     struct Compactions: Sendable {
         let interval: Double
         let history: Double
@@ -41,7 +42,7 @@ struct KubernetesMix {
     /// The run ends with a ``Traffic/Overload`` once it is certain that 1 % of the renewals take this long.
     var renewalLimit: TimeAmount?
 
-    /// The cluster must hold the pods, and nothing else.
+    /// Runs the load and returns its measurements. The cluster must already hold the pods, and nothing else.
     func run(on cluster: RunningCluster, _ size: Workload.Size) async throws -> Outcome {
         let leases = Resource("leases")
         let objects = Resource("deployments")
@@ -54,12 +55,12 @@ struct KubernetesMix {
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let slowLimit: Traffic.SlowLimit? = renewalLimit.map { .init(latency: $0, count: Int(nodes * seconds / 1000)) }
         let streams: StreamedLists = StreamedLists(resource: pods, keys: size.keys)
-        // Both read as many keys.
+        // The rate of streamed lists is scaled so that they read as many keys per second as paged lists.
         let lists: Traffic =
             size.streamsLists
             ? Traffic(streams, .random(nodes * 0.001 * Double(Pages.size) / Double(streams.size), seed: 4))
             : Traffic(Pages(resource: pods, keys: size.keys), .random(nodes * 0.001, seed: 4))
-        // Each with the number of its kind of object.
+        // Each kind of traffic is paired with the index of its kind of object, which selects its connections.
         let traffic: [(Traffic, Int)] = [
             (Traffic(renewals, .random(nodes * 0.1, seed: 1), slowLimit: slowLimit), 0),
             (Traffic(updates, .random(nodes * 0.04, seed: 2)), 1),

@@ -1,11 +1,12 @@
 internal import Foundation
 internal import Synchronization
 
-/// The processes of a cluster on the loopback interface, with default settings, and their files.
+/// Starts and stops the processes of a benchmark cluster on the loopback interface, with default settings, and owns
+/// their files. Call `stop()` to kill the processes and remove the files.
 final class MemberProcesses {
     let program: String
     let directory: URL
-    /// Nil without TLS.
+    /// The certificate that members and clients use; nil if the cluster runs without TLS.
     let certificate: TestCertificate?
     private let setting: Workload.Setting
     private let firstPort: Int
@@ -14,7 +15,8 @@ final class MemberProcesses {
 
     private static let mostMembers: Int = 3
     private static let endingSignals: [Int32] = [SIGINT, SIGTERM, SIGHUP]
-    /// The load fails when a signal has ended the members, and two removals at once would each stop halfway.
+    /// Serializes the clean-up. A signal kills the members, which fails the load and starts a second clean-up, and two
+    /// concurrent removals of the directory would each stop halfway.
     private static let ending: Mutex<Void> = Mutex(())
 
     init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) throws {
@@ -39,13 +41,15 @@ final class MemberProcesses {
     private func url(_ port: Int) -> String { (setting.isSecure ? "https" : "http") + "://127.0.0.1:\(port)" }
     private func logFile(of member: Int) -> URL { directory.appending(path: "m\(member).log") }
 
-    /// Starts a founder, a member that has ended, or the next one, which the cluster must know. Its log begins anew.
+    /// Starts an initial member, restarts a member that has exited, or starts the next member, which must have been
+    /// added to the cluster. The member's log file is truncated.
     func start(_ member: Int) throws {
         precondition(member <= processes.count && member < Self.mostMembers, "no such member")
         let known: String = (0..<max(setting.members, member + 1)).map { "m\($0)=\(peerURL(of: $0))" }
             .joined(separator: ",")
-        // strace's fault injection delays the syncs. With -D the server remains the child process. It stops a
-        // thread at every call until that has made a traced one, so two are traced with which threads begin.
+        // strace's fault injection delays the syncs. With -D the server remains our child process. strace stops a
+        // thread at every system call until the thread has made a traced one, so two calls that threads make at their
+        // start are traced as well.
         let delay: [String] = [
             "strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e",
             "trace=fsync,fdatasync,set_robust_list,sigaltstack", "-e",
@@ -63,7 +67,7 @@ final class MemberProcesses {
         try launch((setting.syncDelay > 0 ? delay : []) + command, as: member)
     }
 
-    /// Starts a gRPC proxy of the first member. It takes the number, and so the client port, of the next member.
+    /// Starts a gRPC proxy in front of the first member. The proxy takes the index and client port of the next member.
     func startProxy() throws {
         let number: Int = processes.count
         let flags: [String] = [
@@ -92,12 +96,12 @@ final class MemberProcesses {
             try await end(member, by: SIGKILL)
             try FileManager.default.removeItem(at: directory.appending(path: "m\(member)"))
         }
-        // The new members would wait while the device frees the blocks.
+        // Sync first, or the new members would stall while the device frees the blocks of the deleted files.
         try Process.check(["sync", "--file-system", directory.path])
         for member in processes.indices { try start(member) }
     }
 
-    /// Returns when the member has ended.
+    /// Sends a signal to a member, and waits until its process has exited.
     func end(_ member: Int, by signal: Int32) async throws {
         kill(processes[member].processIdentifier, signal)
         let limit: ContinuousClock.Instant = .now + .seconds(120)
@@ -107,8 +111,8 @@ final class MemberProcesses {
         }
     }
 
-    /// Returns when the member has logged this message since its start.
-    /// - Parameter meanwhile: is called every 10 ms.
+    /// Waits until the member has logged `message` since its last start.
+    /// - Parameter meanwhile: called every 10 ms during the wait.
     func wait(for message: String, of member: Int, seconds: Int, meanwhile: () throws -> Void = {}) async throws {
         let limit: ContinuousClock.Instant = .now + .seconds(seconds)
         while true {
@@ -123,12 +127,12 @@ final class MemberProcesses {
         }
     }
 
-    /// Its log line also shows that the ports are its own.
+    /// Waits until the member logs that it is ready. The log line also proves that no other process owns the ports.
     func waitUntilServing(_ member: Int, seconds: Int = 30) async throws {
         try await wait(for: "ready to serve client requests", of: member, seconds: seconds)
     }
 
-    /// Drops the members' files from the page cache. Mapped pages stay, so the members should have ended.
+    /// Drops the members' files from the page cache. Mapped pages are not dropped, so stop the members first.
     func evictFiles() throws {
         try Process.check(["sync", "--file-system", directory.path])
         let evict: [String] = ["dd", "if={}", "iflag=nocache", "count=0", "status=none"]
@@ -142,7 +146,8 @@ final class MemberProcesses {
         for number in Self.endingSignals { signal(number, SIG_DFL) }
     }
 
-    /// The members are in process groups of their own, which Ctrl-C does not reach.
+    /// Installs signal handlers that kill the members. They run in their own process groups, which Ctrl-C does not
+    /// reach.
     private func endOnSignals() {
         signals = Self.endingSignals.map { number in
             signal(number, SIG_IGN)

@@ -1,6 +1,6 @@
 internal import MartletEtcdProto
 
-/// A call of the KV service.
+/// An encoded gRPC request with its method path. The static functions build the requests of the KV service.
 struct Request: Sendable {
     static let streamPath: String = "/etcdserverpb.KV/RangeStream"
 
@@ -11,6 +11,7 @@ struct Request: Sendable {
 
     var metadata: [(name: String, value: String)] { token.map { [("token", $0)] } ?? [] }
 
+    /// Builds a range request.
     /// - Parameters:
     ///   - end: empty for a single key.
     ///   - revision: 0 for the newest.
@@ -34,7 +35,8 @@ struct Request: Sendable {
         return Request(path: "/etcdserverpb.KV/Put", message: message)
     }
 
-    /// Kubernetes' update: puts if the key was last changed at `revision`, and reads it otherwise.
+    /// Builds the transaction with which Kubernetes updates an object: it puts the key if its mod revision is
+    /// `revision`, and reads the key otherwise.
     static func update(_ key: [UInt8], _ value: ArraySlice<UInt8>, ifAt revision: Int64) -> Request {
         var compare: [UInt8] = []
         Wire.appendVarintField(2, 2, to: &compare)
@@ -77,10 +79,10 @@ struct Resource: Sendable {
 
     init(_ name: String) { prefix = Array("/registry/\(name)/".utf8) }
 
-    /// The first key after all of them.
+    /// The end of the resource's key range: the first key after all keys with its prefix.
     var end: [UInt8] { prefix.dropLast() + [UInt8(ascii: "/") + 1] }
 
-    /// Ascending by number; ten keys share a namespace.
+    /// Returns the key of the object with this number. Keys sort by number, and ten keys share a Kubernetes namespace.
     func key(_ number: Int) -> [UInt8] { namespace(of: number) + Array("object-".utf8) + decimalKey(number, size: 8) }
 
     func namespace(of number: Int) -> [UInt8] { prefix + decimalKey(number / 10, size: 7) + [UInt8(ascii: "/")] }

@@ -1,7 +1,7 @@
 internal import Foundation
 
 extension Process {
-    /// Runs a program of the `PATH`, which must succeed.
+    /// Runs a program from the `PATH`, and throws unless it exits with status 0.
     static func check(_ command: [String], input: FileHandle? = nil, output: FileHandle? = nil) throws {
         let process = Process()
         let errors = Pipe()

@@ -4,7 +4,8 @@ internal import MartletHTTP2
 internal import MartletPlatformLinux
 internal import NIOCore
 
-/// How long clients wait after a member has failed, and until it is back or replaced.
+/// The workloads that measure how long clients wait after a member fails, and how long it takes to restart or replace
+/// the member.
 enum Recovery {
     private static let failoverName: String = "failover, the leader's process dies"
 
@@ -17,7 +18,7 @@ enum Recovery {
             let victim: Int = cluster.leader
             let run: EventLoopFuture<OutageRun.Result> = OutageRun.measure(
                 cluster.ports.map { ("127.0.0.1", $0) }, loop: cluster.loop, interval: 5, seconds: 15, gap: 150)
-            // Not in step with the heartbeats.
+            // The delay is random so that the kill is not synchronized with raft's heartbeats.
             try await Task.sleep(for: .milliseconds(.random(in: 300..<400)))
             try await cluster.members.end(victim, by: SIGKILL)
             pauses.append(Double(try await run.get().longest))
@@ -40,7 +41,8 @@ enum Recovery {
         }
     }
 
-    /// - Parameter isCold: whether nothing of the member's files is in the page cache.
+    /// Returns a workload that measures the restart of a member that holds data.
+    /// - Parameter isCold: whether the member's files are evicted from the page cache first.
     static func start(isCold: Bool) -> Workload {
         let name: String = isCold ? "cold start" : "warm start"
         return Workload(name: name, setting: Workload.Setting(isFilled: true, isShared: false)) { cluster, size in
@@ -55,8 +57,8 @@ enum Recovery {
         }
     }
 
-    /// A learner gets its state by a snapshot. The time ends before it serves: each attempt of etcd to publish the
-    /// member can take 7 s to fail.
+    /// Measures how long a new learner takes to receive its snapshot. The measurement stops before the learner serves
+    /// clients, because each of etcd's attempts to publish the member can take 7 s to fail.
     static let newMember: Workload = Workload(
         name: "new member", setting: Workload.Setting(isFilled: true, isShared: false)
     ) { cluster, _ in

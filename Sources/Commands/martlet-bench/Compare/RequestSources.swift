@@ -2,14 +2,15 @@ internal import Base
 internal import Foundation
 internal import MartletEtcdProto
 
-/// Makes the requests of a workload and checks their responses: a rate of wrong answers would look fast.
+/// Generates the requests of a workload and verifies their responses. Without the verification, a server that gives
+/// wrong answers could look fast.
 protocol RequestSource: Sendable {
-    /// - Returns: with a number that comes back with the response.
+    /// Returns the next request, and a tag that is passed to `receive` with its response.
     mutating func next() -> (request: Request, tag: Int)
     mutating func receive(_ response: WireMessage, tag: Int) throws
 }
 
-/// Values are its prefixes. They do not compress.
+/// Random bytes whose prefixes serve as values, so that the values cannot be compressed.
 private let noise: [UInt8] = {
     var generator: SeededGenerator = SeededGenerator(seed: 1)
     return (0..<(1 << 20)).map { _ in UInt8(truncatingIfNeeded: generator.next()) }
@@ -51,16 +52,16 @@ struct Puts: RequestSource {
     }
 }
 
-/// Creates objects and then updates them in turn, each under a compare of its revision.
+/// Creates objects and then updates them in turn, each in a transaction that compares the key's mod revision.
 struct Updates: RequestSource {
     let resource: Resource
     let keys: Int
     let bytes: ClosedRange<Int>
-    /// Whether the logarithm of the size is evenly distributed, not the size.
+    /// Whether value sizes are distributed log-uniformly rather than uniformly.
     var favoursSmall: Bool = false
     var generator: SeededGenerator = SeededGenerator(seed: 4)
     var revisions: [Int64] = []
-    /// The keys without a request under way.
+    /// The numbers of the keys that have no request in flight.
     var idle: ArraySlice<Int> = []
 
     mutating func next() -> (request: Request, tag: Int) {
@@ -87,9 +88,9 @@ struct Pages: RequestSource {
 
     let resource: Resource
     let keys: Int
-    /// Whether all but the first page of a list of 20 name its revision, as continued lists do.
+    /// Whether each group of 20 pages is read at the revision of its first page, as in a paginated Kubernetes list.
     var isPinned: Bool = false
-    /// Whether it reads only the first page, which is followed by most keys to count.
+    /// Whether only the first page is read. That page leaves the server the most keys to count.
     var isFirst: Bool = false
     var generator: SeededGenerator = SeededGenerator(seed: 5)
     var revision: Int64 = 0

@@ -4,13 +4,13 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
 
-/// A new cluster of one program: its load, and what it uses.
+/// Drives a benchmark cluster that `MemberProcesses` has started: sends load to it, and measures its resource usage.
 final class RunningCluster {
     let members: MemberProcesses
     let client: ClientConfiguration
-    /// Where the load goes: the leader as of ``waitForLeader()``, or the proxy.
+    /// The index of the process that gets the load: the leader as of ``waitForLeader()``, or the proxy.
     private(set) var leader: Int = 0
-    /// All connections share it, and leave the other cores to the server.
+    /// The single event loop of all connections. Using only one leaves the other cores to the server.
     let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
 
     init(_ members: MemberProcesses) throws {
@@ -50,12 +50,14 @@ final class RunningCluster {
 
     // MARK: Load
 
-    /// Opens connections to the leader while `body` runs.
+    /// Runs `body` with `count` connections to the leader, and closes them afterwards.
     func withConnections<R>(_ count: Int, _ body: ([GRPCClientConnection]) async throws -> R) async throws -> R {
         try await withConnections(to: Array(repeating: ports[leader], count: count), body)
     }
 
-    /// - Parameter sets: how many connections each member gets. They are listed set by set.
+    /// Runs `body` with connections to every member, and closes them afterwards.
+    /// - Parameter sets: the number of connections to each member. The array holds one connection to each member, then
+    ///   the second connection to each, and so on.
     func withConnectionToEach<R>(
         sets: Int = 1, _ body: ([GRPCClientConnection]) async throws -> R
     ) async throws -> R {
@@ -84,7 +86,7 @@ final class RunningCluster {
         }
     }
 
-    /// Runs all traffic at once.
+    /// Runs all the given kinds of traffic concurrently, and returns their outcomes in the same order.
     @discardableResult
     func run(_ traffic: [Traffic], until end: Traffic.End) async throws -> [Traffic.Outcome] {
         try await withConnections(traffic.reduce(0) { $0 + $1.connections }) { connections in
@@ -99,7 +101,7 @@ final class RunningCluster {
 
     // MARK: Resources
 
-    /// Of all members together.
+    /// Returns the resource usage of each member's process.
     func usage() throws -> [ProcessUsage] {
         try members.processes.map { process in
             guard let usage = ProcessUsage(of: Int(process.processIdentifier)) else {
@@ -109,9 +111,9 @@ final class RunningCluster {
         }
     }
 
-    /// The counters of the data's device, once all that the members and the kernel have put off is written.
+    /// Flushes all writes that the members and the kernel have deferred, and returns the counters of the data's device.
     func settledDeviceUsage() async throws -> DeviceUsage? {
-        // A member commits its backend before it hashes the file.
+        // The Hash call forces a flush, because a member commits its backend before it hashes the file.
         try await withConnectionToEach { connections in
             for each in connections {
                 _ = try await each.call(path: "/etcdserverpb.Maintenance/Hash", message: []).get()
@@ -121,10 +123,10 @@ final class RunningCluster {
         return DeviceUsage(under: members.directory.path)
     }
 
-    /// The members have committed their backends after this time.
+    /// The time to wait after a load for the members to commit their backends.
     var commitDelay: Duration { .milliseconds(1150) }
 
-    /// The members' processor seconds for `body`, with the commit of the backend that follows it.
+    /// Runs `body`, and returns the CPU seconds that the members used, including the backend commit that follows.
     func processorTime<R>(of body: () async throws -> R) async throws -> (seconds: Double, result: R) {
         let before: Double = try usage().reduce(0) { $0 + $1.processorSeconds }
         let result: R = try await body()

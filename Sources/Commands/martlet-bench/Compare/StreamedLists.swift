@@ -3,13 +3,13 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Lists by `RangeStream`, beginning at random keys.
+/// Reads lists with `RangeStream`, each beginning at a random key.
 struct StreamedLists: RequestSource {
     let resource: Resource
     let keys: Int
     var generator: SeededGenerator = SeededGenerator(seed: 5)
 
-    /// The keys of one list.
+    /// The number of keys in one list.
     var size: Int { min(keys, 5 * Pages.size) }
 
     mutating func next() -> (request: Request, tag: Int) {
@@ -18,7 +18,8 @@ struct StreamedLists: RequestSource {
         return (Request(path: Request.streamPath, message: range.message), 0)
     }
 
-    /// - Parameter response: all messages of a stream.
+    /// Verifies the number of keys in a list.
+    /// - Parameter response: the concatenated messages of one stream.
     mutating func receive(_ response: WireMessage, tag: Int) throws {
         let count: Int = try response.messages(1).reduce(0) { try $0 + $1.contents(2).count }
         guard count == size else { throw LoadFailure(description: "a stream has \(count) keys instead of \(size)") }
@@ -26,7 +27,7 @@ struct StreamedLists: RequestSource {
 }
 
 extension GRPCClientConnection {
-    /// The messages of a stream are concatenated. To be called on the event loop.
+    /// Sends a request and returns its response, concatenating the messages of a stream. Call this on the event loop.
     func response(to request: Request) -> EventLoopFuture<[UInt8]> {
         guard request.path == Request.streamPath else {
             return call(path: request.path, message: request.message, metadata: request.metadata)

@@ -4,7 +4,7 @@ internal import MartletHTTP2
 internal import MartletPlatformLinux
 internal import MartletTLS
 
-/// A CA, and one certificate of it that all members and clients on 127.0.0.1 use. openssl makes them.
+/// Generates with openssl a CA and one certificate signed by it, which all members and clients on 127.0.0.1 use.
 struct TestCertificate {
     private let directory: String
 
@@ -23,7 +23,7 @@ struct TestCertificate {
 
     private func path(_ name: String) -> String { "\(directory)/\(name)" }
 
-    /// Mutual TLS for clients and for peers.
+    /// The server flags that turn on mutual TLS for clients and for peers.
     var flags: [String] {
         ["--", "--peer-"].flatMap { prefix -> [String] in
             [

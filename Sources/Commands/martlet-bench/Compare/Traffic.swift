@@ -4,17 +4,18 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-/// The requests of one source, and when they are sent.
+/// One kind of load: a source of requests and the pace at which they are sent. `run(on:until:)` sends them and measures
+/// their latencies.
 struct Traffic: Sendable {
     enum Pace: Sendable {
-        /// A new request follows each response, with this many under way on each connection.
+        /// Each response triggers a new request, which keeps `streams` requests in flight on each connection.
         case closedLoop(streams: Int)
-        /// Requests are due at a fixed rate, and their latency counts from then, however late the server is.
+        /// Requests are scheduled at a fixed rate. Latency counts from the scheduled time, however late the server is.
         case openLoop(perSecond: Double)
-        /// The same at random times: a Poisson process with this mean.
+        /// Requests are scheduled as in an open loop, but at random times: a Poisson process with this mean rate.
         case random(_ perSecond: Double, seed: UInt64)
 
-        /// Nil for a closed loop.
+        /// The schedule of the requests; nil for a closed loop, which has no schedule.
         var dueTimes: DueTimes? {
             switch self {
             case .closedLoop: nil
@@ -24,14 +25,14 @@ struct Traffic: Sendable {
         }
     }
 
-    /// When the requests of an open loop are due.
+    /// Generates the times at which the requests of an open loop are due.
     struct DueTimes: Sendable {
         private let rate: Double
         private var generator: SeededGenerator?
-        /// The next request's, from the beginning.
+        /// The time at which the next request is due, in seconds from the start of the run.
         private(set) var seconds: Double = 0
 
-        /// - Parameter seed: nil for equal gaps.
+        /// - Parameter seed: the seed for random gaps between requests; nil for equal gaps.
         fileprivate init(rate: Double, seed: UInt64?) {
             self.rate = rate
             generator = seed.map { SeededGenerator(seed: $0) }
@@ -45,14 +46,14 @@ struct Traffic: Sendable {
         }
     }
 
-    /// More responses than `count` that take `latency` or longer end the run with an ``Overload``.
+    /// A limit that ends a run with an ``Overload`` once more than `count` responses have taken `latency` or longer.
     struct SlowLimit: Sendable {
         let latency: TimeAmount
         var count: Int
     }
 
     struct Overload: Error {
-        /// From the beginning.
+        /// The time from the start of the run until the overload.
         let seconds: Double
     }
 
@@ -62,7 +63,7 @@ struct Traffic: Sendable {
     }
 
     struct Outcome: Sendable {
-        /// As it is after the last response.
+        /// The request source in its state after the last response, so that a later run can continue with it.
         var source: (any RequestSource)?
         var latencies: LatencyHistogram = LatencyHistogram()
         var seconds: Double = 0
@@ -82,13 +83,13 @@ struct Traffic: Sendable {
         self.pace = pace
     }
 
-    /// - Returns: fails with the first call that fails, or whose response is wrong.
+    /// Sends the traffic until `end`. The future fails on the first call that fails or gets a wrong response.
     func run(on connections: [GRPCClientConnection], until end: End) -> EventLoopFuture<Outcome> {
         connections[0].eventLoop.flatSubmit { TrafficRun(self, connections, end).start() }
     }
 }
 
-/// Confined to the event loop of its connections.
+/// The state of one run of `Traffic`. It is confined to the event loop of its connections.
 private final class TrafficRun {
     private var source: any RequestSource
     private let pace: Traffic.Pace

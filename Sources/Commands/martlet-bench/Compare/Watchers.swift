@@ -3,15 +3,15 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import Synchronization
 
-/// Watches that count their events.
+/// Creates a set of watches and counts their events. Use `wait(for:)` to wait until all expected events have arrived.
 final class Watchers: Sendable {
     struct Subject: Sendable {
         var key: [UInt8]
-        /// Empty for a single key.
+        /// The end of the watched range; empty for a single key.
         var end: [UInt8] = []
         var revision: Int64
         var hasPrevious: Bool = false
-        /// When its changes are due, if that is known.
+        /// The schedule of the writes to the watched keys, if known. The watch's lag is measured against it.
         var dueTimes: Traffic.DueTimes?
 
         fileprivate func request(id: Int) -> [UInt8] {
@@ -29,19 +29,20 @@ final class Watchers: Sendable {
 
     private struct State {
         var events: Int = 0
-        /// By the watch's ID, when its next event is due.
+        /// The time at which each watch's next event is due, by watch ID.
         var dueTimes: [Int: Traffic.DueTimes] = [:]
         var longestLag: Duration = .zero
         var failure: (any Error)?
     }
 
-    /// Without an event for this long, the rest counts as lost.
+    /// If no event arrives for this long, the remaining events count as lost.
     private static let eventTimeout: Duration = .seconds(120)
 
     private let state: Mutex<State> = Mutex(State())
     private let began: ContinuousClock.Instant = .now
 
-    /// The longest time from when a change was due, counted from the creation of the watches, until it arrived.
+    /// The longest delay between the scheduled time of a write and the arrival of its event. The schedule starts when
+    /// the watches are created.
     var longestLag: Duration { state.withLock { $0.longestLag } }
 
     /// Spreads the watches over the connections, with one stream on each.

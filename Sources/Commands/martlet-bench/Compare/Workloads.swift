@@ -1,31 +1,31 @@
 internal import MartletEtcdProto
 internal import MartletHTTP2
 
-/// A figure of one server in one round.
+/// One measured value of one server in one round.
 struct Sample: Sendable {
     let name: String
     let unit: String
     let value: Double
     var better: Better = .less
 
-    /// Which way a server leads; `neither` for a figure that only explains another.
+    /// Whether a lower or a higher value is better; `neither` for a figure that only explains another figure.
     enum Better: String, Encodable { case less, more, neither }
 }
 
-/// Work on a cluster, and what it measures.
+/// A named benchmark: the cluster that it needs, and a function that runs the load and returns samples.
 struct Workload: Sendable {
-    /// What the cluster is like.
+    /// The configuration of the cluster that a workload runs on.
     struct Setting: Sendable, Equatable {
         var members: Int = 1
-        /// Milliseconds.
+        /// The artificial delay added to each sync, in milliseconds.
         var syncDelay: Int = 0
-        /// Whether it holds ``Size/keys`` pods at the start.
+        /// Whether the cluster is filled with ``Size/keys`` pods before the workload starts.
         var isFilled: Bool = false
-        /// Mutual TLS with clients and between the members.
+        /// Whether the cluster uses mutual TLS with clients and between the members.
         var isSecure: Bool = false
         /// Whether consecutive workloads with this setting use one cluster.
         var isShared: Bool = true
-        /// Further flags of the members.
+        /// Additional command line flags for the members.
         var flags: [String] = []
     }
 
@@ -33,18 +33,19 @@ struct Workload: Sendable {
         let keys: Int
         let valueBytes: Int
         let seconds: Double
-        /// The load of a single trial of Kubernetes' mix, or the one with which a search begins.
+        /// The number of Kubernetes nodes for a single trial of the mix, or the number at which a capacity search
+        /// begins.
         var nodes: Double?
         var streamsLists: Bool = false
     }
 
     let name: String
     let setting: Setting
-    /// Whether it runs only with ``Size/nodes``.
+    /// Whether the workload can run only if ``Size/nodes`` is given.
     var needsNodes: Bool = false
     let run: @Sendable (RunningCluster, Size) async throws -> [Sample]
 
-    /// `x` stands for `×`.
+    /// Returns whether the workload's name contains `part`, in which `x` may stand for `×`.
     func isNamed(_ part: String) -> Bool { name.contains(part.replacing(" x ", with: " × ")) }
 
     static let pods: Resource = Resource("pods")
@@ -52,11 +53,11 @@ struct Workload: Sendable {
     static func fill(_ cluster: RunningCluster, _ size: Size) async throws {
         let puts: Puts = Puts(resource: pods, keys: size.keys, bytes: size.valueBytes)
         try await cluster.run([Traffic(puts, connections: 10, .closedLoop(streams: 50))], until: .requests(size.keys))
-        // The first measurement would pay for the last commit.
+        // Wait for the backend commit of the fill, or the first measurement would include its cost.
         try await Task.sleep(for: cluster.commitDelay)
     }
 
-    /// Reads come first, because writes change the values' sizes.
+    /// All workloads, in the order in which they run. Reads come before writes, which change the sizes of the values.
     static let all: [Workload] = [
         Capacity.betweenCompactions.workload,
         Capacity.throughCompaction.workload,
@@ -113,7 +114,7 @@ struct Workload: Sendable {
             }
             let count: Double = Double(outcome.requests)
             let elapsed: Sample = Sample(name: name, unit: "µs elapsed", value: outcome.seconds * 1e6 / count)
-            // The tracer adds to the server's processor time.
+            // CPU time is not reported with delayed syncs, because strace adds to the server's CPU time.
             if setting.syncDelay > 0 { return [elapsed] }
             return [Sample(name: name, unit: "µs of processor", value: seconds * 1e6 / count), elapsed]
         }
@@ -133,7 +134,7 @@ struct Workload: Sendable {
         Sample(name: name, unit: "ms latency, 99 %", value: Double(outcome.latencies.microseconds(at: 0.99)) / 1000)
     }
 
-    /// Watches begin 100,000 events back, as after a disconnection.
+    /// Returns a workload in which watches start 100,000 events in the past, as they would after a disconnection.
     private static func resumption(_ name: String, _ subject: @escaping @Sendable (Int) -> Watchers.Subject) -> Workload
     {
         Workload(name: name, setting: Setting()) { cluster, _ in

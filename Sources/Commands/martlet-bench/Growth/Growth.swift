@@ -11,7 +11,7 @@ extension MartletBench {
                 \(GrowthCase.all.map { "  \($0.name)" }.joined(separator: "\n"))
                 """)
 
-        /// Ten times the work may cost this many times as much.
+        /// The largest acceptable factor by which the cost may grow when the work grows tenfold.
         private static let bound: Double = 13
 
         @Option(help: "etcd's program, or another build of Martlet. May be repeated.")
@@ -83,7 +83,7 @@ extension MartletBench {
                         cells += row.cells
                         if !isPeer, row.isExcessive { excessive.append("\(subject.name) by \(interface.rawValue)") }
                     } catch let failure as LoadFailure where isPeer {
-                        // A peer that cannot do the work must not cost the remaining rows.
+                        // A peer's failure is only noted, so that the remaining rows are still measured.
                         FileHandle.standardError.write(Data("\(failure)\n".utf8))
                         cells += ["fails", ""]
                     }
@@ -109,7 +109,7 @@ extension MartletBench {
             return (cells, growth > Self.bound)
         }
 
-        /// - Returns: nil if a round has exceeded the time limit.
+        /// Returns the lowest CPU time and memory over all rounds, or nil if a round has exceeded the time limit.
         private func cheapest(_ trial: GrowthTrial, size: Int) async throws -> GrowthTrial.Cost? {
             var least: GrowthTrial.Cost = GrowthTrial.Cost(milliseconds: .infinity, mebibytes: .infinity)
             for _ in 0..<rounds {

@@ -2,10 +2,10 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-// Work that grows with the clients that are there at the same time.
+// These growth cases scale the number of concurrent clients.
 extension GrowthCase {
-    /// Watches of one key each resume at different revisions. Each gets one event from the history, which has three
-    /// for each watch, and then a new one.
+    /// Returns a case in which watches of one key each resume at different revisions. The history has three events for
+    /// each watch. Each watch receives one of them, and then a new event.
     static func watches(ofPrefixes: Bool) -> GrowthCase {
         GrowthCase(
             name: ofPrefixes ? "watches of prefixes" : "watches of keys", usualSize: 10_000,
@@ -26,7 +26,7 @@ extension GrowthCase {
             })
     }
 
-    /// Each connection has a watch of its own key.
+    /// Opens many connections, each with a watch of its own key.
     static let connections: GrowthCase = GrowthCase(
         name: "connections", usualSize: 500, fill: keys.fill,
         use: { cluster, size in
@@ -35,7 +35,7 @@ extension GrowthCase {
             }
         })
 
-    /// Each stream has a watch of its own key.
+    /// Opens many streams on one connection, each with a watch of its own key.
     static let streams: GrowthCase = GrowthCase(
         name: "streams of a connection", usualSize: 2000, fill: keys.fill,
         use: { cluster, size in
@@ -45,7 +45,7 @@ extension GrowthCase {
             }
         })
 
-    /// All ask for the lock at once, and each releases it as soon as it has it.
+    /// Makes many waiters request one lock at once. Each waiter releases the lock as soon as it gets it.
     static let waiters: GrowthCase = GrowthCase(
         name: "waiters for a lock", usualSize: 500,
         fill: { cluster, size in try await cluster.call(times: size) { grant(lease: $0 + 1) } },

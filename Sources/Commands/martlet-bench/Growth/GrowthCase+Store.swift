@@ -1,6 +1,6 @@
 internal import MartletEtcdProto
 
-// Work that grows with what the store holds.
+// These growth cases scale the amount of data in the store.
 extension GrowthCase {
     /// Puts keys, lists them, and deletes them at once.
     static let keys: GrowthCase = GrowthCase(
@@ -23,7 +23,7 @@ extension GrowthCase {
             ]
         })
 
-    /// Puts values and reads them.
+    /// Puts values of a growing size, and reads them back.
     static let valueSize: GrowthCase = GrowthCase(
         name: "bytes of a value", usualSize: 100_000,
         use: { cluster, size in
@@ -65,12 +65,12 @@ extension GrowthCase {
         json: { [.json("kv/compaction", #"{"revision":\#($0),"physical":true}"#)] },
         commands: { [.command("compaction --physical \($0)")] })
 
-    /// Transactions that compare and put each of their keys.
+    /// Runs transactions that compare and put a growing number of keys.
     static let transaction: GrowthCase = GrowthCase(
         name: "operations of a transaction", usualSize: 1000,
         use: { cluster, size in
             let fields: [Request.Field] = (0..<size).flatMap { number -> [Request.Field] in
-                // The key's version is greater than -1, which always holds.
+                // The comparison requires the key's version to be greater than -1, which always holds.
                 var compare: [UInt8] = Request.Field.encoded([.number(1, 1), .bytes(3, pods.key(number))])
                 Wire.appendVarintField(4, .max, to: &compare)
                 let put: [UInt8] = Request.put(pods.key(number), smallValue.prefix(16)).message
@@ -124,6 +124,6 @@ extension GrowthCase {
         },
         commands: { [.command("lease timetolive --keys 1", leastOutputBytes: 30 * $0), .command("lease revoke 1")] })
 
-    /// The lease outlasts any trial.
+    /// Builds a request that grants a lease with this ID, and with a time to live that outlasts any trial.
     static func grant(lease: Int) -> Request { Request("Lease/LeaseGrant", .number(1, 100_000), .number(2, lease)) }
 }

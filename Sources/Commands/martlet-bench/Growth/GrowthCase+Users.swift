@@ -1,6 +1,6 @@
 internal import MartletEtcdProto
 
-// Work that grows with the users and their rights.
+// These growth cases scale the number of users and permissions.
 extension GrowthCase {
     /// Adds users with a role each while authentication is on, lists them, and deletes them with their roles.
     static let users: GrowthCase = GrowthCase(
@@ -14,7 +14,8 @@ extension GrowthCase {
                 { Request("Auth/UserAdd", .bytes(1, name($0)), .bytes(3, withoutPassword)) },
                 { Request("Auth/UserGrantRole", .bytes(1, name($0)), .bytes(2, name($0))) },
             ]
-            // etcd refuses a request that another change of the users has overtaken, so they go one at a time.
+            // The requests go one at a time, because etcd refuses a request that another change of the users has
+            // overtaken.
             for step in steps { try await cluster.call(times: size, atOnce: 1) { step($0).with(token: root) } }
         },
         use: { cluster, size in
@@ -34,7 +35,7 @@ extension GrowthCase {
         name: "ranges of a role", usualSize: 500,
         fill: { cluster, size in
             _ = try await cluster.call(Request("Auth/RoleAdd", .bytes(1, name(0))))
-            // The factor is a prime, so the keys come in no order.
+            // Multiplying by a large prime shuffles the order of the keys.
             try await cluster.call(times: size, atOnce: 1) { permit(pods.key($0 * 1_000_003 % size), to: name(0)) }
         },
         use: { cluster, size in
@@ -56,13 +57,13 @@ extension GrowthCase {
         return Request("Auth/RoleGrantPermission", .bytes(1, role), .bytes(2, permission))
     }
 
-    /// The name is also that of the user's role, and its password.
+    /// Adds a user and grants it a role. `name` serves as the user's name, the password and the role's name.
     private static func addUser(_ name: [UInt8], at cluster: RunningCluster) async throws {
         _ = try await cluster.call(Request("Auth/UserAdd", .bytes(1, name), .bytes(2, name)))
         _ = try await cluster.call(Request("Auth/UserGrantRole", .bytes(1, name), .bytes(2, name)))
     }
 
-    /// - Returns: root's token.
+    /// Adds the root user, turns authentication on, and returns root's token.
     private static func enableAuthentication(_ cluster: RunningCluster) async throws -> String {
         try await addUser(rootName, at: cluster)
         _ = try await cluster.call(Request("Auth/AuthEnable"))

@@ -1,10 +1,10 @@
 internal import Foundation
 internal import MartletEtcdProto
 
-/// Work of which one dimension grows, such as the number of keys. Ten times the size is ten times the work.
+/// A benchmark in which one dimension grows, such as the number of keys. Ten times the size is ten times the work.
 ///
-/// By gRPC and through the proxy, ``fill`` and ``use`` are measured together. For JSON and for the commands, ``fill``
-/// only prepares the store, and their own calls are measured.
+/// Over gRPC and through the proxy, ``fill`` and ``use`` are measured together. For the JSON gateway and the command
+/// line tool, ``fill`` only prepares the store, and the calls of ``json`` or ``commands`` are measured.
 struct GrowthCase: Sendable {
     typealias Step = @Sendable (RunningCluster, _ size: Int) async throws -> Void
     typealias Calls = @Sendable (_ size: Int) -> [ToolCall]
@@ -13,7 +13,8 @@ struct GrowthCase: Sendable {
     let usualSize: Int
     var fill: Step = { _, _ in }
     let use: Step
-    /// Nil if the size is that of a crowd of clients, which single calls cannot stand for.
+    /// The calls to measure at the JSON gateway; nil if the size counts concurrent clients, which single calls cannot
+    /// simulate.
     var json: Calls?
     var commands: Calls?
 
@@ -45,7 +46,7 @@ struct GrowthCase: Sendable {
     }
 }
 
-/// Makes the requests with the numbers 0, 1, 2 and so on. Any response without an error is right.
+/// A source that builds requests from the numbers 0, 1, 2 and so on, and accepts any response that is not an error.
 private struct NumberedRequests: RequestSource {
     let make: @Sendable (Int) -> Request
     var sent: Int = 0
@@ -66,7 +67,7 @@ extension RunningCluster {
 }
 
 extension Request {
-    /// A field of a message.
+    /// A protobuf field with its field number, for building requests by hand.
     enum Field {
         case bytes(Int, [UInt8])
         case number(Int, Int)
@@ -83,7 +84,8 @@ extension Request {
         }
     }
 
-    /// - Parameter method: `Service/Method` of etcd's own package.
+    /// Builds a request from protobuf fields.
+    /// - Parameter method: `Service/Method` in the package `etcdserverpb`.
     init(_ method: String, _ fields: Field...) {
         self.init(path: "/etcdserverpb." + method, message: Field.encoded(fields))
     }

@@ -7,7 +7,7 @@ struct GrowthTrial {
         case grpc, proxy, json, commands
     }
 
-    /// What the member has used, together with the proxy or the command in front of it.
+    /// The CPU time and memory that the member has used, together with the proxy or the command in front of it.
     struct Cost {
         var milliseconds: Double
         /// The peak of the resident memory, above what the member and the proxy had before the work.
@@ -26,10 +26,10 @@ struct GrowthTrial {
     let firstPort: Int
     let limit: Duration
 
-    /// The command line tool that belongs to a server's program: `etcdctl` or `martletctl`.
+    /// Returns the path of the command line tool that belongs to a server binary: `etcdctl` or `martletctl`.
     static func tool(of program: String) -> String { program + "ctl" }
 
-    /// - Returns: nil if the work has exceeded the time limit.
+    /// Runs the trial on a new member, and returns its cost, or nil if the work has exceeded the time limit.
     func run(size: Int) async throws -> Cost? {
         let members: MemberProcesses = try MemberProcesses(
             program, Workload.Setting(flags: Self.flags), in: directory, firstPort: firstPort)
@@ -39,7 +39,7 @@ struct GrowthTrial {
         if interface == .proxy { try await cluster.startProxy() }
         let deadline: ContinuousClock.Instant = .now + limit
         let processes: [Process] = members.processes
-        // The end of the processes fails whatever waits for them.
+        // At the deadline the processes are killed, which fails every call that is waiting for them.
         let timer: Task<Void, any Error> = Task {
             try await Task.sleep(until: deadline)
             for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
@@ -75,14 +75,15 @@ struct GrowthTrial {
                 total.processorSeconds += usage.processorSeconds
                 total.peakBytes = max(total.peakBytes, usage.peakBytes)
             }
-            // Only the commands are part of the product; curl is not.
+            // The usage of the command line tool counts, because it is part of the product. The usage of curl does not.
             return interface == .commands ? total : ToolCall.Usage()
         }
     }
 
-    /// - Parameter work: returns what its commands have used.
+    /// Runs `work` and returns its cost.
+    /// - Parameter work: returns the resources that its child processes have used.
     private func cost(on cluster: RunningCluster, of work: () async throws -> ToolCall.Usage) async throws -> Cost {
-        // This resets a process's peak to its present size; see proc_pid_clear_refs(5).
+        // Writing 5 to clear_refs resets a process's peak memory to its current size; see proc_pid_clear_refs(5).
         for process in cluster.members.processes {
             try Data("5".utf8).write(to: URL(filePath: "/proc/\(process.processIdentifier)/clear_refs"))
         }

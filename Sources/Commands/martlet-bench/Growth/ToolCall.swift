@@ -14,23 +14,25 @@ struct ToolCall: Sendable {
 
     private let kind: Kind
     private let input: String
-    /// A shorter output shows that the work was not done.
+    /// The minimum size of the call's output. A shorter output shows that the work was not done.
     private let leastOutputBytes: Int
 
-    /// - Parameter path: below `/v3/`.
+    /// Returns a call of the JSON gateway.
+    /// - Parameter path: the part of the URL after `/v3/`.
     static func json(_ path: String, _ body: String, leastOutputBytes: Int = 0) -> ToolCall {
         ToolCall(kind: .json(path: path), input: body, leastOutputBytes: leastOutputBytes)
     }
 
-    /// - Parameter arguments: separated by spaces.
+    /// Returns a call of the command line tool.
+    /// - Parameter arguments: the tool's arguments, separated by spaces.
     static func command(_ arguments: String, input: String = "", leastOutputBytes: Int = 0) -> ToolCall {
         ToolCall(kind: .command(arguments: arguments), input: input, leastOutputBytes: leastOutputBytes)
     }
 
-    /// Runs the call to its end.
+    /// Runs the call in a child process, and returns the resources that the process used.
     /// - Parameters:
     ///   - limit: how long a command may wait for the member.
-    ///   - directory: takes the files with the input, the output and the measurement.
+    ///   - directory: the directory for the files with the input, the output and the measurement.
     func run(tool: String, port: Int, limit: Duration, in directory: URL) throws -> Usage {
         let inputFile: URL = directory.appending(path: "input")
         let outputFile: URL = directory.appending(path: "output")

@@ -253,13 +253,13 @@ package final class Member {
                 context)
         }
         leases.continuePromotion(context)
-        let survey: SurveyFetch? = reserve?.survey(context)
+        let scan: SurveyFetch? = reserve?.scan(context)
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
         leases.continueLists(context)
         ranges.readSlice(context)
-        output.fetch = ranges.takeFetch(with: survey, context)
-        if output.fetch?.survey != nil { reserve?.rows = .requested }
+        output.fetch = ranges.takeFetch(with: scan, context)
+        if output.fetch?.scan != nil { reserve?.rows = .requested }
         if context.quarantine != nil {
             integrity.transferLeadership(context)
             integrity.resynchronise(snapshots, isFileStuck: commits.isAbandoned, context)
@@ -308,7 +308,7 @@ package final class Member {
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
             || hasReleasableRequests || hasLateRequests || leases.hasWork
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
-            || !admission.awaitingWindow.isEmpty && isWindowOpen || reserve?.hasWork(context) == true
+            || !admission.awaitingBudget.isEmpty && isWriteBudgetOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
@@ -350,7 +350,7 @@ package final class Member {
     private func commitBackend(_ output: inout MemberOutput) {
         // The changes of an entry that could not be applied may be incomplete.
         guard context.failure == nil else { return }
-        commits.planRoom(isDiskFull: space.isDiskFull(at: context.now), context)
+        commits.planFreeSpace(isDiskFull: space.isDiskFull(at: context.now), context)
         let isDue = commits.isDue(
             entryBytes: entries.bytesSinceFreeze, isUrgent: defragmentation.awaitsCommit || space.isScarce(context),
             context)

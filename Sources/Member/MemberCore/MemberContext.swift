@@ -66,7 +66,8 @@ final class MemberContext {
         startup = .replaying(through: node.committed, last: node.lastIndex)
         startup.applied(appliedIndex, applier.cluster)
         peers = PeerRecords(startedAt: now)
-        (health.own.priority, health.own.isUnready) = (configuration.leaderPriority, true)
+        health.own.priority = configuration.leaderPriority
+        health.own.isUnready = true
         metrics.clusterID = restored.clusterID
         metrics.memberID = restored.localID
         metrics.name = configuration.name
@@ -169,7 +170,8 @@ extension MemberContext {
         applier.cluster.members.map { member in
             var entry = member.message
             if member.id == localID, member.clientURLs.isEmpty {
-                (entry.name, entry.clientUrls) = (configuration.name, configuration.clientURLs)
+                entry.name = configuration.name
+                entry.clientUrls = configuration.clientURLs
             }
             return entry
         }

@@ -2,11 +2,11 @@
 /// limits are in `ClientLimits`; `Member+Admission.swift` moves the requests through them.
 struct AdmissionQueues {
     var awaitingState: RequestsAwaitingState = RequestsAwaitingState()
-    var awaitingWindow: ChangesAwaitingWindow = ChangesAwaitingWindow()
+    var awaitingBudget: ChangesAwaitingWindow = ChangesAwaitingWindow()
     var awaitingTokens: RequestsAwaitingTokens = RequestsAwaitingTokens()
-    var window: ChangeWindow
+    var writeBudget: ChangeWindow
 
-    init(_ configuration: MemberConfiguration) { window = ChangeWindow(size: configuration.changeWindowBytes) }
+    init(_ configuration: MemberConfiguration) { writeBudget = ChangeWindow(size: configuration.changeWindowBytes) }
 
-    var count: Int { awaitingState.count + awaitingWindow.count + awaitingTokens.count }
+    var count: Int { awaitingState.count + awaitingBudget.count + awaitingTokens.count }
 }

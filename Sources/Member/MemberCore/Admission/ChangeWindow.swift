@@ -17,7 +17,7 @@ struct ChangeWindow {
 
     private let size: Int
     /// Small changes have this much room beside the window, so that a flood of large ones does not keep them out.
-    private let smallRoom: Int
+    private let smallCapacity: Int
     private var flights: [UInt64: Flight] = [:]
     /// Under way within the window.
     private(set) var bytes: Int = 0
@@ -25,7 +25,8 @@ struct ChangeWindow {
 
     init(size: Int) {
         precondition(size > 0, "no change would be proposed")
-        (self.size, smallRoom) = (size, min(size, ClientLimits.smallChangesBytes))
+        self.size = size
+        smallCapacity = min(size, ClientLimits.smallChangesBytes)
     }
 
     static func cost(of bytes: Int) -> Int { bytes + overhead }
@@ -34,7 +35,7 @@ struct ChangeWindow {
     func isOpen(isAlone: Bool) -> Bool { bytes < (isAlone ? 3 * size : size) }
 
     /// Whether a change of this cost need not wait for the window.
-    func isSmall(_ cost: Int) -> Bool { cost <= smallRoom / 8 && smallBytes + cost <= smallRoom }
+    func isSmall(_ cost: Int) -> Bool { cost <= smallCapacity / 8 && smallBytes + cost <= smallCapacity }
 
     /// A change is proposed.
     mutating func begin(_ id: UInt64, bytes count: Int, at now: Instant) {
@@ -51,10 +52,14 @@ struct ChangeWindow {
     }
 
     /// Changes that have been under way for long may be lost, and must not keep out those that follow. O(under way).
-    mutating func expire(after patience: Duration, at now: Instant) {
-        for id in flights.filter({ now - $0.value.since >= patience }).keys { end(id) }
+    mutating func expire(after timeout: Duration, at now: Instant) {
+        for id in flights.filter({ now - $0.value.since >= timeout }).keys { end(id) }
     }
 
     /// The changes under way may be lost with the former leader.
-    mutating func leaderChanged() { (flights, bytes, smallBytes) = ([:], 0, 0) }
+    mutating func leaderChanged() {
+        flights = [:]
+        bytes = 0
+        smallBytes = 0
+    }
 }

@@ -78,7 +78,11 @@ struct ChangesAwaitingWindow {
         slotOfCall[change.address] = nil
         let client: ClientKey = change.address.client
         if clients[client]?.changes == 1 { clients[client] = nil } else { clients[client]?.changes -= 1 }
-        if isEmpty { (slots, freeSlots, slotOfCall) = ([], [], [:]) }
+        if isEmpty {
+            slots = []
+            freeSlots = []
+            slotOfCall = [:]
+        }
         return change
     }
 }

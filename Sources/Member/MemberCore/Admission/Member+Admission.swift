@@ -31,16 +31,16 @@ extension Member {
         let state: MemberState = state
         releaseHeld(in: state)
         // Many requests are answered at once, so the queues are counted again before one is refused.
-        var room: Int = 0
+        var headroom: Int = 0
         for request in requests {
-            if room <= 0 { room = context.configuration.maxWaitingRequests - waitingRequests }
+            if headroom <= 0 { headroom = context.configuration.maxWaitingRequests - waitingRequests }
             // An overload must cost no lease, so renewals have as much room again.
-            let reserve: Int = room <= 0 && request.body.isRenewal ? context.configuration.maxWaitingRequests : 0
-            guard room + reserve > 0 || request.mayExceedLimit(in: state) else {
+            let reserve: Int = headroom <= 0 && request.body.isRenewal ? context.configuration.maxWaitingRequests : 0
+            guard headroom + reserve > 0 || request.mayExceedLimit(in: state) else {
                 turnAway(request, context.refusal(.requests), from: sink)
                 continue
             }
-            room -= 1
+            headroom -= 1
             admit(request, from: sink, in: state)
         }
     }
@@ -60,7 +60,7 @@ extension Member {
     ) {
         switch state == .serving ? .serve : state.admission(of: request) {
         case .serve:
-            if !hasTurn, !admission.awaitingWindow.isEmpty || !isWindowOpen,
+            if !hasTurn, !admission.awaitingBudget.isEmpty || !isWriteBudgetOpen,
                 let cost = costOfWaiting(copy request, from: sink)
             {
                 return awaitTurn(request, cost, from: sink)
@@ -108,19 +108,19 @@ extension Member {
         default: return nil
         }
         // A client's changes keep their order: a revocation may release the lock under which the others were sent.
-        return admission.window.isSmall(cost) && !isApplyBehind
-            && !admission.awaitingWindow.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
+        return admission.writeBudget.isSmall(cost) && !isApplyBehind
+            && !admission.awaitingBudget.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
     }
 
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
         let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
-        admission.awaitingWindow.append(
+        admission.awaitingBudget.append(
             ChangesAwaitingWindow.Change(request: request, sink: sink, since: context.now, deadline: deadline),
             cost: cost)
     }
 
-    var isWindowOpen: Bool {
-        admission.window.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
+    var isWriteBudgetOpen: Bool {
+        admission.writeBudget.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
     }
 
     /// The window forgets changes that take long, so it alone would let the unapplied entries grow.
@@ -128,11 +128,11 @@ extension Member {
 
     /// Lets the changes go on that the window has room for. The member's state judges them again.
     func releaseChanges() {
-        if admission.awaitingWindow.isEmpty { return }
+        if admission.awaitingBudget.isEmpty { return }
         let state: MemberState = state
         releaseHeld(in: state)
         // A member that sends clients away does so at once.
-        while isWindowOpen || !state.servesClients, let change = admission.awaitingWindow.takeNext() {
+        while isWriteBudgetOpen || !state.servesClients, let change = admission.awaitingBudget.takeNext() {
             noteWait(of: change)
             guard change.deadline > context.now else {
                 context.responses.refuse(change.address, .timeout)
@@ -145,11 +145,11 @@ extension Member {
     }
 
     func expireChanges() {
-        for change in admission.awaitingWindow.takeExpired(at: context.now) {
+        for change in admission.awaitingBudget.takeExpired(at: context.now) {
             noteWait(of: change)
             context.responses.refuse(change.address, .timeout)
         }
-        admission.window.expire(after: context.configuration.electionTimeout, at: context.now)
+        admission.writeBudget.expire(after: context.configuration.electionTimeout, at: context.now)
     }
 
     private func noteWait(of change: ChangesAwaitingWindow.Change) {
@@ -157,7 +157,7 @@ extension Member {
     }
 
     func refuseChanges(_ error: EtcdError) {
-        while let change = admission.awaitingWindow.takeNext() { context.responses.refuse(change.address, error) }
+        while let change = admission.awaitingBudget.takeNext() { context.responses.refuse(change.address, error) }
     }
 
     /// Fails a call, or ends the stream of a watch.

@@ -366,7 +366,8 @@ struct Reconfiguration {
     }
 
     private func logChange(_ change: MembershipChange, _ context: MemberContext) {
-        let (cluster, local) = ("\(context.clusterID)", "\(context.localID)")
+        let cluster = "\(context.clusterID)"
+        let local = "\(context.localID)"
         switch change {
         case .add(let member):
             context.log(
@@ -429,7 +430,8 @@ struct Reconfiguration {
         guard let (address, _, learner, _) = forwarded.removeValue(forKey: number) else { return }
         if let error { return context.responses.refuse(address, error) }
         var response = Etcdserverpb_MemberPromoteResponse()
-        (response.header, response.members) = (context.clusterHeader, context.listedMembers)
+        response.header = context.clusterHeader
+        response.members = context.listedMembers
         // The leader's answer may arrive before this member has applied the promotion.
         for i in response.members.indices where response.members[i].id == learner.rawValue {
             response.members[i].isLearner = false

@@ -47,17 +47,17 @@ extension VersionAgreement {
         // A request that has waited for its client's rights was not checked on arrival.
         try Self.checkDowngrade(message, context)
         let (action, text) = try Self.decodeDowngrade(message, context)
-        let isUnderWay = context.applier.cluster.downgrade.isEnabled
+        let isInProgress = context.applier.cluster.downgrade.isEnabled
         if action == DowngradeAction.cancel {
             // As in etcd since 3.6: it is no error to cancel a downgrade that was never begun.
-            guard isUnderWay else { return answerDowngrade(to: address, context) }
+            guard isInProgress else { return answerDowngrade(to: address, context) }
             return proposeDowngrade(.none, .downgrade(address), deadline, context)
         }
         guard let current = context.applier.cluster.version else { throw .clusterVersionUnavailable }
         let target = try Self.target(text)
         guard target >= Self.oldestTarget, target == current.downgradeTarget else { throw .invalidDowngradeTarget }
         assert(target < current, "a downgrade from \(current) leads to \(target)")
-        guard !isUnderWay else { throw .downgradeInProgress }
+        guard !isInProgress else { throw .downgradeInProgress }
         guard action == DowngradeAction.enable else { return answerDowngrade(to: address, context) }
         proposeDowngrade(
             DowngradeInfo(isEnabled: true, targetText: "\(target)"), .downgrade(address), deadline, context)

@@ -90,7 +90,9 @@ struct VersionAgreement {
     private mutating func publish(_ context: MemberContext) {
         guard context.leader.id != .none, !hasPublished, context.applier.cluster.local != nil else { return }
         hasPublished = true
-        let (id, name, urls) = (context.localID, context.configuration.name, context.configuration.clientURLs)
+        let id = context.localID
+        let name = context.configuration.name
+        let urls = context.configuration.clientURLs
         let message = InternalRequestEncoder.attributes(of: id, name: name, clientURLs: urls)
         propose(.publish, .clusterMemberAttributesSet, message, context) {
             V2RequestEncoder.attributes(of: id, name: name, clientURLs: urls, requestID: $0)

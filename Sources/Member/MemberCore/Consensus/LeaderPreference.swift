@@ -43,7 +43,8 @@ struct LeaderPreference {
     mutating func observe(_ context: MemberContext) {
         forgetAttempts(context)
         guard context.node.isLeader, context.health.hasPriorities else { return voters = [] }
-        let (status, timeout): (Status, Duration) = (context.node.status, context.configuration.electionTimeout)
+        let status = context.node.status
+        let timeout = context.configuration.electionTimeout
         let known: [Voter] = exchange(&term, with: context.node.term) == context.node.term ? voters : []
         let others: [MemberID] = status.configuration.voters.ids.filter { $0 != context.localID }
         // etcd does not tell which members it reaches, but the other end of a cut link may.
@@ -64,7 +65,8 @@ struct LeaderPreference {
             voter.isQuick =
                 report.delay <= timeout * Self.longestDelay && voter.lag.duration <= timeout * Self.longestLag
             let cost: Duration = context.configuration.heartbeatInterval * (voter.isQuick ? 0 : Self.slowTickCost)
-            (voter.report, voter.fitSince) = (report, max(min(fitSince + cost, context.now), connected))
+            voter.report = report
+            voter.fitSince = max(min(fitSince + cost, context.now), connected)
             return voter
         }
     }
@@ -106,7 +108,8 @@ struct LeaderPreference {
     /// Begins a transfer if a voter of a higher priority has been fit for long enough.
     /// - Parameter commitWait: how long entries wait for a quorum, and so votes, too.
     mutating func handOver(commitWait: Duration, _ context: MemberContext) {
-        let (own, timeout) = (context.configuration.leaderPriority, context.configuration.electionTimeout)
+        let own = context.configuration.leaderPriority
+        let timeout = context.configuration.electionTimeout
         // The best voter may be due a moment after another one, which would then have to hand over again.
         let better = candidates(context).filter { $0.priority > own && $0.due <= context.now + timeout }
         guard let target = better.last, target.due <= context.now, target.isQuick,
@@ -114,7 +117,8 @@ struct LeaderPreference {
             context.node.status.basic.transferee == .none
         else { return }
         let count: Int = (attempts[target.id]?.count ?? 0) + 1
-        (attempts[target.id], voters) = ((count, context.now), [])
+        attempts[target.id] = (count, context.now)
+        voters = []
         context.log(
             .info, "transferring leadership: another member has a higher --leader-priority",
             [

@@ -39,7 +39,8 @@ extension Member {
     private func leadershipChanged(_ state: SoftState) {
         let former = context.leader
         guard former.id != state.leader else { return }
-        let (id, term) = (context.localID, context.node.term)
+        let id = context.localID
+        let term = context.node.term
         assert(term >= context.leader.term, "the term fell from \(context.leader.term) to \(term)")
         if former.id == .none {
             context.log(.info, "raft.node: \(id) elected leader \(state.leader) at term \(term)")
@@ -51,7 +52,7 @@ extension Member {
         context.leader.id = state.leader
         context.leader.term = term
         messages.leaderChanged()
-        admission.window.leaderChanged()
+        admission.writeBudget.leaderChanged()
         context.health.leaderChanged()
         leases.leadershipChanged(context)
         if state.leader != .none {

@@ -177,7 +177,8 @@ package struct RaftNode {
     package mutating func releaseHeldState() -> WALWork? {
         guard let state = heldState else { return nil }
         precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
-        (heldState, unsyncedState) = (nil, state)
+        heldState = nil
+        unsyncedState = state
         lastSequence += 1
         // No request waits for it, and raft has its acknowledgement.
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: false)
@@ -186,7 +187,8 @@ package struct RaftNode {
     /// Work that makes the commit index durable, unless it is.
     mutating func syncCommitIndex() -> WALWork? {
         guard let state = heldState ?? unsyncedState else { return nil }
-        (heldState, unsyncedState) = (nil, nil)
+        heldState = nil
+        unsyncedState = nil
         lastSequence += 1
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: true)
     }
@@ -211,7 +213,8 @@ package struct RaftNode {
     /// Work that writes and syncs the hard state, whether it has changed or not.
     mutating func rewriteHardState() -> WALWork {
         assert(!raw.hasReady, "the hard state would overtake the entries that it commits")
-        (heldState, unsyncedState) = (nil, nil)
+        heldState = nil
+        unsyncedState = nil
         lastSequence += 1
         return .append(sequence: lastSequence, hardState: raw.basicStatus.hardState, entries: [], sync: true)
     }

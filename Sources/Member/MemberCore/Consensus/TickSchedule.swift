@@ -16,13 +16,17 @@ package struct TickSchedule {
     package init(interval: Duration, electionTicks: Int, now: Instant) {
         self.interval = interval
         untimed = max(0, min(electionTicks / 2 - 2, 3))
-        (next, timer) = (now + interval, now + interval)
+        next = now + interval
+        timer = now + interval
     }
 
     /// The number of ticks without a timer that have passed. They came before the iteration's events.
     package mutating func takeUntimed(at now: Instant) -> Int {
         var count: Int = 0
-        while next < timer, next <= now { (next, count) = (next + interval, count + 1) }
+        while next < timer, next <= now {
+            next = next + interval
+            count += 1
+        }
         return count
     }
 
@@ -34,7 +38,8 @@ package struct TickSchedule {
         guard now >= timer else { return nil }
         let late: Duration = now - timer
         next = timer + interval * (late.inNanoseconds / interval.inNanoseconds + 1)
-        (timer, hasTicked) = (next, true)
+        timer = next
+        hasTicked = true
         return late
     }
 

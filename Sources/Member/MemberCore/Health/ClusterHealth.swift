@@ -63,7 +63,8 @@ struct ClusterHealth {
     ///   - isSilent: whether another voter has not responded for long.
     mutating func conclude(as leader: MemberID, of voters: [MemberID], isSilent: (MemberID) -> Bool) {
         let others: [(member: MemberID, report: HealthReport)] = reports(of: voters)
-        (quorum.down, quorum.hasPriorities) = (0, hasPriorities)
+        quorum.down = 0
+        quorum.hasPriorities = hasPriorities
         for (place, id) in voters.enumerated() {
             let isReported: Bool = others.contains { $0.member == id && $0.report.isDown }
             if id == leader ? own.isDown : isReported || isSilent(id) { quorum.down |= 1 << place }

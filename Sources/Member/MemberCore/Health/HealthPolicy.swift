@@ -86,7 +86,8 @@ struct HealthPolicy {
     // MARK: Clients
 
     mutating func update(_ own: Symptoms, _ others: Evidence, at now: Instant) {
-        let (stall, share) = (max(own.log.stall, own.backend.stall), max(own.log.share, own.backend.share))
+        let stall = max(own.log.stall, own.backend.stall)
+        let share = max(own.log.share, own.backend.share)
         // Early and for long: disks under the same load do not stall at the same moment.
         if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
         fullSince = own.isDiskFull ? fullSince ?? now : nil

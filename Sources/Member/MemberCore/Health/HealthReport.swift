@@ -29,10 +29,15 @@ struct HealthReport: Equatable {
     var isSound: Bool { !(isDiskFull || isStrained || declinesLeadership || isStalled || isDown || isUnready) }
 
     init(encoded: UInt64) {
-        (isDiskFull, isStrained, declinesLeadership) = (encoded & 1 != 0, encoded & 2 != 0, encoded & 4 != 0)
-        (isStalled, isMeasured, isDown) = (encoded & 8 != 0, encoded != 0, encoded & 32 != 0)
+        isDiskFull = encoded & 1 != 0
+        isStrained = encoded & 2 != 0
+        declinesLeadership = encoded & 4 != 0
+        isStalled = encoded & 8 != 0
+        isMeasured = encoded != 0
+        isDown = encoded & 32 != 0
         delay = .milliseconds(encoded >> 8 & 0xFFFF)
-        (isUnready, unreachedPeers) = (encoded & 64 != 0, Int(encoded >> 56 & 15))
+        isUnready = encoded & 64 != 0
+        unreachedPeers = Int(encoded >> 56 & 15)
         priority = Int16(truncatingIfNeeded: encoded >> 24)
     }
 
@@ -57,7 +62,9 @@ struct QuorumHealth: Equatable {
     var down: UInt32 = 0
 
     init(encoded: UInt64) {
-        (hasSpace, isStrained, down) = (encoded & 1 != 0, encoded & 2 != 0, UInt32(truncatingIfNeeded: encoded >> 8))
+        hasSpace = encoded & 1 != 0
+        isStrained = encoded & 2 != 0
+        down = UInt32(truncatingIfNeeded: encoded >> 8)
         hasPriorities = encoded & 4 != 0
     }
 

@@ -16,16 +16,22 @@ struct IndexWait {
     private var moved: (index: LogIndex, time: Instant) = (.zero, Instant(nanoseconds: 0))
 
     mutating func update(reached: LogIndex, target: LogIndex, at now: Instant) {
-        let (isBehind, hasMoved): (Bool, Bool) = (reached < target, reached != moved.index)
+        let isBehind = reached < target
+        let hasMoved = reached != moved.index
         if hasMoved || !isBehind || mark == nil { moved = (reached, now) }
         if let mark {
-            if reached >= mark.index || !isBehind { (last, staysBehind, self.mark) = (now - mark.since, isBehind, nil) }
+            if reached >= mark.index || !isBehind {
+                last = now - mark.since
+                staysBehind = isBehind
+                self.mark = nil
+            }
         } else if hasMoved {
             last = .zero
         }
         if isBehind, mark == nil { mark = (target, now) }
         let current: Duration = mark.map { now - $0.since } ?? .zero
-        (duration, latest) = (staysBehind ? max(last, current) : current, max(last, current))
+        duration = staysBehind ? max(last, current) : current
+        latest = max(last, current)
         standstill = now - moved.time
     }
 }

@@ -14,7 +14,8 @@ struct LogHealth {
     init(file: String, now: Instant) {
         assert(!file.isEmpty, "reports of a slow disk would name no file")
         self.file = file
-        (lastWork, votesDue) = (now, now)
+        lastWork = now
+        votesDue = now
         stalls = WALStallDetector(now: now)
     }
 

@@ -31,7 +31,7 @@ extension Member {
     /// that hangs is for the ``HealthPolicy`` to judge.
     var isBackendBehind: Bool {
         context.applier.backend.isCommitting
-            && backendBacklogBytes + admission.window.bytes >= context.configuration.backendBacklogBytes / 8 * 5
+            && backendBacklogBytes + admission.writeBudget.bytes >= context.configuration.backendBacklogBytes / 8 * 5
             && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 
@@ -100,7 +100,8 @@ extension Member {
 
     /// Tells the log, the health checks and the leader.
     private func report(_ own: HealthPolicy.Symptoms) {
-        let (now, timeout) = (context.now, context.configuration.electionTimeout)
+        let now = context.now
+        let timeout = context.configuration.electionTimeout
         log.reportStall(context)
         if !own.isDiskFull { commits.reportStall(context) }
         health.isLogStalled = own.log.stall >= timeout * 3 && !context.configuration.has(.readyWithHangingLog)
@@ -139,7 +140,8 @@ extension Member {
 
     /// What only a leader does: it sums up the reports, and may hand over.
     private func lead(_ own: HealthPolicy.Symptoms, _ others: HealthPolicy.Evidence) {
-        let (configuration, status): (MemberConfiguration, Status) = (context.configuration, context.node.status)
+        let configuration = context.configuration
+        let status = context.node.status
         let voters: [MemberID] = status.configuration.voters.ids
         context.health.conclude(as: context.localID, of: voters) {
             status.progress[$0]?.silentTicks ?? 0 >= configuration.electionTicks * 3

@@ -13,7 +13,10 @@ struct OwnDelays {
     /// The longest iteration since the last tick. The member's own work would delay any other leader as much.
     private var work: Duration = .zero
 
-    init(tick: Duration, electionTimeout: Duration) { (self.tick, self.electionTimeout) = (tick, electionTimeout) }
+    init(tick: Duration, electionTimeout: Duration) {
+        self.tick = tick
+        self.electionTimeout = electionTimeout
+    }
 
     mutating func worked(for duration: Duration) { work = max(work, duration) }
 
@@ -21,7 +24,10 @@ struct OwnDelays {
         let wait: Duration = max(.zero, late - exchange(&work, with: .zero))
         let isLate: Bool = wait >= tick
         if now - lastLate >= (isLate ? wait + electionTimeout : tick * 3) { streak = (0, .zero) }
-        if isLate { (streak, lastLate) = ((streak.count + 1, streak.total + wait), now) }
+        if isLate {
+            streak = (streak.count + 1, streak.total + wait)
+            lastLate = now
+        }
         note(late, at: now)
     }
 

@@ -11,7 +11,7 @@ internal import RaftCore
 /// clock after that; (2) the window is no longer than the grace of any member.
 struct LeaderLease {
     /// The grace of a member with a shorter election timeout, and so a window that needs no report.
-    private static let leastGrace: Duration = .seconds(1)
+    private static let minimumGrace: Duration = .seconds(1)
     /// A send time, and one byte that tells it from the eight bytes of raft's own context.
     private static let stampBytes: Int = 9
     /// The position of the election timeout in `rejectHint`.
@@ -39,7 +39,7 @@ struct LeaderLease {
     func grace(_ context: MemberContext) -> Duration {
         let own: Duration = context.configuration.electionTimeout
         if context.configuration.has(.assumeEqualTimeouts) { return own }
-        return max(own, Self.leastGrace, shortestReported(context) ?? .zero)
+        return max(own, Self.minimumGrace, shortestReported(context) ?? .zero)
     }
 
     /// etcd reports none, and requires that all members have the same timeout.
@@ -83,7 +83,10 @@ struct LeaderLease {
         }
         timeouts[message.from] = timeout
         guard context.node.isLeader, message.term == context.node.term else { return }
-        if term != message.term { (term, confirmations) = (message.term, [:]) }
+        if term != message.term {
+            term = message.term
+            confirmations = [:]
+        }
         if let sent, sent <= context.now {
             confirmations[message.from] = max(sent, confirmations[message.from] ?? sent)
         }
@@ -96,17 +99,21 @@ struct LeaderLease {
         // A member that has never reported learns a long enough timeout from its voters, unless one of them is such a
         // member, too. Learners count, since they may be promoted within the window.
         let unheard: Int = members.count { $0.id != context.localID && timeouts[$0.id] == nil }
-        var window: Duration = min(own, max(unheard > 1 ? .zero : shortestReported(context) ?? own, Self.leastGrace))
-        if context.configuration.has(.assumeEqualTimeouts) { window = own }
+        var validity: Duration = min(
+            own, max(unheard > 1 ? .zero : shortestReported(context) ?? own, Self.minimumGrace))
+        if context.configuration.has(.assumeEqualTimeouts) { validity = own }
         let voters: Int = members.count { !$0.isLearner }
         var times: [Instant] = members.compactMap {
             $0.isLearner ? nil : $0.id == context.localID ? context.now : confirmations[$0.id]
         }
         times.sort(by: >)
-        end = times.count > voters / 2 ? times[voters / 2] + window : nil
+        end = times.count > voters / 2 ? times[voters / 2] + validity : nil
     }
 
-    mutating func forget(_ member: MemberID) { (timeouts[member], confirmations[member]) = (nil, nil) }
+    mutating func forget(_ member: MemberID) {
+        timeouts[member] = nil
+        confirmations[member] = nil
+    }
 }
 
 extension Message {

@@ -19,7 +19,10 @@ struct LeaseKeyLists {
         var message: [UInt8] = []
 
         init(_ waiter: LeaseWaiter, checksRights: Bool, keys: any IteratorProtocol<[UInt8]>, count: Int) {
-            (self.waiter, self.checksRights, self.keys, keysLeft) = (waiter, checksRights, keys, count)
+            self.waiter = waiter
+            self.checksRights = checksRights
+            self.keys = keys
+            keysLeft = count
         }
     }
 
@@ -65,7 +68,8 @@ struct LeaseKeyLists {
     private mutating func enqueue(_ list: List, until deadline: Instant?) {
         let slot: Int = freeSlots.popLast() ?? slots.count
         if slot == slots.count { slots.append(nil) }
-        (slots[slot], slotOfRequest[list.waiter.address]) = (list, slot)
+        slots[slot] = list
+        slotOfRequest[list.waiter.address] = slot
         arrivals += 1
         turns.set(slot, Turn(keysLeft: list.keysLeft, arrival: arrivals))
         if let deadline { deadlines.set(slot, deadline) }

@@ -115,7 +115,10 @@ struct LeaseLists {
     /// - Returns: false if this request waits for no list.
     mutating func cancel(_ address: RequestToken) -> Bool {
         guard pending.remove(address) != nil else { return false }
-        if pending.isEmpty { (list, waiting) = (nil, []) }
+        if pending.isEmpty {
+            list = nil
+            waiting = []
+        }
         return true
     }
 

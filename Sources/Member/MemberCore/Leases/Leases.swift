@@ -150,7 +150,8 @@ struct Leases {
     /// - Returns: false if the request has to wait for a read index.
     mutating func arrived(_ waiter: LeaseWaiter, _ context: MemberContext) -> Bool {
         if context.configuration.has(.extendAfterReadIndex) { return false }
-        let (id, isRenewal) = (waiter.request.lease, waiter.request.kind == .keepAlive)
+        let id = waiter.request.lease
+        let isRenewal = waiter.request.kind == .keepAlive
         // An entry that is committed and not yet applied may grant the lease, or attach keys to it.
         guard context.leaderLease.isValid(context), lessor.timeToLive(of: id, at: context.now) != nil,
             isRenewal || context.appliedIndex == context.node.committed
@@ -231,7 +232,8 @@ struct Leases {
         guard context.hasLeader, !context.node.isLeader else { return }
         forwarded.markSent(number)
         var request = ForwardedLeaseRequest(number: number, request: waiter.request, leader: context.node.leader)
-        (request.client, request.deadline) = (waiter.address.client, waiter.deadline)
+        request.client = waiter.address.client
+        request.deadline = waiter.deadline
         context.outgoing.leaseRequests.append(request)
     }
 

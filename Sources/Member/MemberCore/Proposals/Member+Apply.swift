@@ -85,7 +85,7 @@ extension Member {
             refuseClientsInQuarantine()
         }
         // Also if its client has given up: the change was in the way of others until now.
-        admission.window.end(applied.requestID)
+        admission.writeBudget.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }

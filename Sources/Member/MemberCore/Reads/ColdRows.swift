@@ -11,12 +11,12 @@ package struct RowFetch: Sendable {
 
     fileprivate let version: StoredVersion
     fileprivate let reads: [[Revision]]
-    let survey: SurveyFetch?
+    let scan: SurveyFetch?
 
     /// Blocks. ``MemberEvent/rowsFetched`` has to follow.
     package func perform() {
         version.load(reads, limit: Self.bytesOfEachRead)
-        survey?.perform()
+        scan?.perform()
     }
 }
 
@@ -40,7 +40,10 @@ struct ColdRows {
     /// When the fetch under way began, and after how long that is logged again.
     private var fetch: (since: Instant, nextReport: Duration)?
 
-    init(now: Instant) { (nextCheck, coldUntil) = (now, now) }
+    init(now: Instant) {
+        nextCheck = now
+        coldUntil = now
+    }
 
     func isCold(at now: Instant) -> Bool { now < coldUntil }
 
@@ -59,16 +62,16 @@ struct ColdRows {
     }
 
     /// - Returns: nil while another fetch is under way, or nothing waits for one.
-    mutating func beginFetch(for queue: inout ReadQueue, and survey: SurveyFetch?, _ context: MemberContext)
+    mutating func beginFetch(for queue: inout ReadQueue, and scan: SurveyFetch?, _ context: MemberContext)
         -> RowFetch?
     {
         if fetch != nil { return nil }
         let reads: [AwaitedRead] = queue.advance(from: .missing, to: .requested)
-        if reads.isEmpty, survey == nil { return nil }
+        if reads.isEmpty, scan == nil { return nil }
         fetch = (context.now, WALStallDetector.slow)
         return RowFetch(
             version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0, context) },
-            survey: survey)
+            scan: scan)
     }
 
     mutating func endFetch(for queue: inout ReadQueue) {

@@ -152,13 +152,13 @@ struct RangeReads {
     /// A slice of one read.
     private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
         let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
-        return ReadBudget(units: units, window: window(of: read))
+        return ReadBudget(units: units, window: partSize(of: read))
     }
 
-    private func window(of read: AwaitedRead) -> Int {
+    private func partSize(of read: AwaitedRead) -> Int {
         // The inner response can be found only in the whole of the outer one.
         if read.isNested { return .max }
-        return read.address.window > 0 ? Int(read.address.window) : read.body == nil ? .max : keptBytes
+        return read.address.partSize > 0 ? Int(read.address.partSize) : read.body == nil ? .max : keptBytes
     }
 
     /// Leaves the reading of the rows to the sink.
@@ -166,7 +166,7 @@ struct RangeReads {
     private mutating func answer(
         _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
-        var slice: ReadBudget = ReadBudget(units: sliceUnits, window: window(of: read))
+        var slice: ReadBudget = ReadBudget(units: sliceUnits, window: partSize(of: read))
         // The wait for a thread would count against a bound on the age.
         guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
             // No fetch reads the replaced store's file.
@@ -312,16 +312,17 @@ struct RangeReads {
     private mutating func readSlice(
         of run: ReadRun, _ read: AwaitedRead, _ context: MemberContext
     ) throws(StoreError) -> Bool {
-        let (store, window): (KeyValueStore, Int) = (read.replacedStore ?? context.applier.store, window(of: read))
-        guard cold.isCold(at: context.now) else { return try run.step(in: store, &budget, keeping: window) }
+        let store = read.replacedStore ?? context.applier.store
+        let partSize = partSize(of: read)
+        guard cold.isCold(at: context.now) else { return try run.step(in: store, &budget, keeping: partSize) }
         var slice: ReadBudget = self.slice(of: read, at: context.now)
         defer { budget.use(slice) }
-        return try run.step(in: store, &slice, keeping: window)
+        return try run.step(in: store, &slice, keeping: partSize)
     }
 
     /// The rows that reads wait for, unless others are being fetched.
-    mutating func takeFetch(with survey: SurveyFetch?, _ context: MemberContext) -> RowFetch? {
-        queue.isEmpty && survey == nil ? nil : cold.beginFetch(for: &queue, and: survey, context)
+    mutating func takeFetch(with scan: SurveyFetch?, _ context: MemberContext) -> RowFetch? {
+        queue.isEmpty && scan == nil ? nil : cold.beginFetch(for: &queue, and: scan, context)
     }
 
     mutating func rowsFetched() { cold.endFetch(for: &queue) }
@@ -342,7 +343,7 @@ struct RangeReads {
     /// - Parameter isUrgent: whether the disk or the memory is needed. The responses then continue on the current
     ///   store, if that has their history.
     mutating func releaseReplacedStore(isUrgent: Bool, _ context: MemberContext) {
-        _ = replaced?.pins.recall(before: .max, patience: MemberLimits.pinDuration, context)
+        _ = replaced?.pins.revoke(before: .max, idleTimeout: MemberLimits.pinDuration, context)
         if isUrgent || replaced?.pins.isNeeded(before: .max) == false { replaced = nil }
     }
 
@@ -354,7 +355,8 @@ struct RangeReads {
         plans = RevisionPins()
         for var read in queue.removeAll() {
             if read.body != nil {
-                (read.run, read.replacedStore) = (nil, nil)
+                read.run = nil
+                read.replacedStore = nil
             } else if read.replacedStore == nil {
                 read.replacedStore = former
             }
@@ -364,14 +366,16 @@ struct RangeReads {
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
         // After a quarantine no range may continue on a store with wrong data.
-        (replaced, pinnedRevisions, plans) = (nil, RevisionPins(), RevisionPins())
+        replaced = nil
+        pinnedRevisions = RevisionPins()
+        plans = RevisionPins()
         for read in queue.removeAll() { context.responses.refuse(read.address, error) }
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
     /// A compaction no longer waits for slow clients: see ``RevisionPins/recall(before:patience:_:)``.
-    mutating func recallResponses(before revision: Int64, patience: Duration, _ context: MemberContext) {
-        let count: Int = pinnedRevisions.recall(before: revision, patience: patience, context)
+    mutating func revokePins(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) {
+        let count: Int = pinnedRevisions.revoke(before: revision, idleTimeout: idleTimeout, context)
         guard count > 0 else { return }
         context.log(
             .warn, "a compaction no longer waits for slow clients; their ranges fail",

@@ -38,7 +38,7 @@ struct AwaitedRead {
 /// only while it has fewer than are free. All work for a slice is O(`underWay`).
 struct ReadQueue {
     /// The maximum number of active reads.
-    static let underWay = 64
+    static let activeLimit = 64
 
     /// The active reads; those of each client in the order of their next slices.
     private var active: [AwaitedRead] = []
@@ -68,7 +68,7 @@ struct ReadQueue {
     }
 
     private func hasPlace(for client: ClientKey) -> Bool {
-        active.count { $0.address.client == client } < Self.underWay - active.count
+        active.count { $0.address.client == client } < Self.activeLimit - active.count
     }
 
     /// The position in `active` of the read that gets the next slice.
@@ -119,7 +119,7 @@ struct ReadQueue {
     /// Gives the places of finished reads to waiting ones.
     mutating func refill() {
         // Each client that gets no place has active reads, so there are fewer such clients than iterations.
-        for _ in 0..<Self.underWay where active.count < Self.underWay {
+        for _ in 0..<Self.activeLimit where active.count < Self.activeLimit {
             guard let client = waitingClients.popFirst() else { break }
             let read = hasPlace(for: client) ? waiting[client]?.popFirst() : nil
             if waiting[client]?.isEmpty ?? true { waiting[client] = nil } else { waitingClients.append(client) }
@@ -168,7 +168,7 @@ struct ReadQueue {
     }
 
     private func checkInvariants() {
-        precondition(active.count <= Self.underWay, "\(active.count) reads are active")
+        precondition(active.count <= Self.activeLimit, "\(active.count) reads are active")
         assert(Set(roundRobin) == Set(active.map(\.address.client)), "a client gets no slices, or has no reads")
         assert(Set(roundRobin).count == roundRobin.count, "a client gets two slices in a round")
         assert(waitingClients.elements.count == waiting.count, "a client gets no free place, or two in a round")

@@ -12,16 +12,16 @@ struct RevisionPins {
         /// When the sink last asked for a part.
         var lastPart: Instant
         /// When the response was first recalled, or its sink last asked for a part without waiting for the client.
-        var recalled: Instant?
+        var revokedAt: Instant?
     }
 
     /// A recall is repeated, since a response may have been on its way to the sink, or found no room.
-    private static let recallInterval: Duration = .milliseconds(250)
+    private static let revocationInterval: Duration = .milliseconds(250)
 
     private var entries: [ObjectIdentifier: Entry] = [:]
     /// The number of entries at which those of ended responses are removed.
     private var purgeCount: Int = 0
-    private var lastRecall: Instant?
+    private var lastRevocation: Instant?
 
     /// O(n).
     var count: Int { entries.values.count { $0.pin != nil } }
@@ -47,7 +47,7 @@ struct RevisionPins {
     mutating func notePart(of pin: RevisionPin?, for address: RequestToken, at now: Instant) {
         guard let pin else { return }
         entries[ObjectIdentifier(pin)]?.lastPart = now
-        if address.window == ClientRequest.unlimitedWindow { entries[ObjectIdentifier(pin)]?.recalled = now }
+        if address.partSize == ClientRequest.unlimitedWindow { entries[ObjectIdentifier(pin)]?.revokedAt = now }
     }
 
     /// Whether any response needs history from before `revision`.
@@ -58,22 +58,22 @@ struct RevisionPins {
     /// Recalls the responses that need history from before `revision`, and gives up those that stay in the way.
     /// - Parameter patience: how long the client of a response without room may take no part.
     /// - Returns: how many it has given up.
-    mutating func recall(before revision: Int64, patience: Duration, _ context: MemberContext) -> Int {
+    mutating func revoke(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) -> Int {
         let now: Instant = context.now
-        guard lastRecall.map({ now - $0 >= Self.recallInterval }) ?? true else { return 0 }
-        lastRecall = now
+        guard lastRevocation.map({ now - $0 >= Self.revocationInterval }) ?? true else { return 0 }
+        lastRevocation = now
         var abandoned: Int = 0
         for (key, entry) in entries {
             guard let pin = entry.pin, pin.revision < revision else { continue }
-            let recalled: Instant = entry.recalled ?? now
-            if now - recalled >= MemberLimits.recallDuration,
-                now - entry.lastPart >= patience
+            let revokedAt: Instant = entry.revokedAt ?? now
+            if now - revokedAt >= MemberLimits.recallDuration,
+                now - entry.lastPart >= idleTimeout
             {
                 entries[key] = nil
                 abandoned += 1
             } else {
-                entries[key]?.recalled = recalled
-                context.responses.recall(through: pin.revision, at: entry.sink)
+                entries[key]?.revokedAt = revokedAt
+                context.responses.revoke(through: pin.revision, at: entry.sink)
             }
         }
         return abandoned

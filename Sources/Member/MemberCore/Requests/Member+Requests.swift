@@ -28,7 +28,7 @@ extension Member {
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
         var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
-        address.window = request.window
+        address.partSize = request.window
         let limit =
             request.body.isTimedByItsClient ? context.now + MemberLimits.membershipWait : context.requestLimit
         let deadline = request.deadline.map { min($0, limit) } ?? context.requestLimit
@@ -147,7 +147,7 @@ extension Member {
 
     private func cancel(_ address: RequestToken) {
         admission.awaitingState.cancel(address)
-        if admission.awaitingWindow.cancel(address) || integrity.cancelHash(for: address)
+        if admission.awaitingBudget.cancel(address) || integrity.cancelHash(for: address)
             || leases.cancelList(for: address)
         {
             context.responses.refuse(address, .canceled)
@@ -283,7 +283,7 @@ extension Member {
         let entry = kind.entry(message, requestID: id, identity: identity)
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
-        admission.window.begin(id, bytes: entry.count, at: context.now)
+        admission.writeBudget.begin(id, bytes: entry.count, at: context.now)
         context.proposals.awaitingApply.insert(
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }

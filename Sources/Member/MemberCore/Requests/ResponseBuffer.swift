@@ -13,7 +13,7 @@ package struct RequestToken: Sendable, Hashable {
     /// See ``ClientRequest/client``.
     private var clientNumber: UInt32
     /// See ``ClientRequest/window``. It is no part of the token's identity.
-    var window: UInt32 = 0
+    var partSize: UInt32 = 0
 
     package var client: ClientKey { ClientKey(sink: sink, client: clientNumber) }
 
@@ -98,12 +98,12 @@ package struct ResponseBuffer {
 
     /// Responds with a copy of the backend.
     package mutating func answer(_ address: RequestToken, with snapshot: BackendSnapshot) {
-        makeRoom(for: address.sink)
+        ensureBatch(for: address.sink)
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, snapshot: snapshot))
     }
 
     package mutating func answer(_ address: RequestToken, with plan: RangePlan) {
-        makeRoom(for: address.sink)
+        ensureBatch(for: address.sink)
         batches[address.sink].responses.append(.init(callID: address.callID, plan: plan))
     }
 
@@ -111,25 +111,25 @@ package struct ResponseBuffer {
     package mutating func answer(
         _ address: RequestToken, workedOutBy work: @escaping @Sendable () throws(EtcdError) -> [UInt8]
     ) {
-        makeRoom(for: address.sink)
+        ensureBatch(for: address.sink)
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, work: work))
     }
 
     /// Adds a report about a sink's watches.
     package mutating func report(_ report: FeedMessage, to sink: SinkID) {
-        makeRoom(for: sink)
+        ensureBatch(for: sink)
         batches[sink].watches.append(report)
     }
 
     /// See ``ResponseBatch/recalledRevision``.
-    mutating func recall(through revision: Int64, at sink: SinkID) {
-        makeRoom(for: sink)
+    mutating func revoke(through revision: Int64, at sink: SinkID) {
+        ensureBatch(for: sink)
         batches[sink].recalledRevision = max(batches[sink].recalledRevision, revision)
     }
 
     /// Adds the stages of the last response to a sink.
     package mutating func add(_ stages: RequestStages, for sink: SinkID) {
-        makeRoom(for: sink)
+        ensureBatch(for: sink)
         assert(
             batches[sink].responses.last?.callID == stages.callID,
             "the sink expects stages in the order of the responses, and request \(stages.callID) has none")
@@ -137,7 +137,7 @@ package struct ResponseBuffer {
     }
 
     package mutating func refuse(_ address: RequestToken, _ error: EtcdError) {
-        makeRoom(for: address.sink)
+        ensureBatch(for: address.sink)
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, error: error))
     }
 
@@ -156,7 +156,7 @@ package struct ResponseBuffer {
 
     /// Begins another batch if the sink's has so many bytes. Reports about watches stay behind all responses.
     private mutating func endBatch(of sink: SinkID, from bytes: Int) {
-        makeRoom(for: sink)
+        ensureBatch(for: sink)
         guard batches[sink].bytes.count >= bytes else { return }
         var batch: ResponseBatch = exchange(&batches[sink], with: ResponseBatch())
         swap(&batch.watches, &batches[sink].watches)
@@ -164,7 +164,7 @@ package struct ResponseBuffer {
         full.append((sink, batch))
     }
 
-    private mutating func makeRoom(for sink: SinkID) {
+    private mutating func ensureBatch(for sink: SinkID) {
         assert(sink >= 0, "sink \(sink) has no batch: sinks are counted from 0")
         while batches.count <= sink { batches.append(ResponseBatch()) }
     }

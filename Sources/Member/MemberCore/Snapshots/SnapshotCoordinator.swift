@@ -29,7 +29,7 @@ struct SnapshotCoordinator {
     /// Whether a leader's snapshot is being received.
     var isReceiving: Bool { installation.isExpected }
     /// Whether a leader's snapshot is about to replace the backend file: nothing is applied or committed meanwhile.
-    @inline(__always) var isInstalling: Bool { installation.isUnderWay }
+    @inline(__always) var isInstalling: Bool { installation.isInProgress }
     /// Whether a snapshot waits for the next commit to the backend file.
     var awaitsCommit: Bool { own?.stage == .awaitingBackend || sending.isWaiting }
 
@@ -232,7 +232,7 @@ struct SnapshotCoordinator {
 
     /// 2. The WAL thread has made it durable.
     mutating func received(_ snapshot: Snapshot, _ context: MemberContext) {
-        if installation.isUnderWay, context.configuration.has(.installOneSnapshotOnly) {
+        if installation.isInProgress, context.configuration.has(.installOneSnapshotOnly) {
             return context.fail(MemberError(.corruption, "two snapshots at once"))
         }
         installation.durable(snapshot)

@@ -22,7 +22,7 @@ struct SnapshotInstallation {
     var isExpected: Bool { expected > installed }
     /// Whether a durable one is about to replace the backend file, so that commits to that file are useless.
     /// A comparison of the snapshots themselves with nil would copy them, in each iteration.
-    @inline(__always) var isUnderWay: Bool { opening?.isEmpty != nil || next?.isEmpty != nil }
+    @inline(__always) var isInProgress: Bool { opening?.isEmpty != nil || next?.isEmpty != nil }
 
     /// The snapshot at `index` was handed to the WAL thread.
     mutating func expect(_ index: LogIndex) {

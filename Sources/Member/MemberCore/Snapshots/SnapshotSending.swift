@@ -26,7 +26,7 @@ package struct SnapshotSending {
     private var waiting: [Message] = []
     /// The state of the file, now or after the commit under way, and the requests for which it is copied.
     private var fixed: (messages: [Message], snapshot: Snapshot)?
-    private var underWay: [MemberID] = []
+    private var inFlight: [MemberID] = []
     /// Peers to which the last snapshot failed.
     private var failures: [Failure] = []
     private var keepsLogUntil = Instant(nanoseconds: 0)
@@ -45,8 +45,8 @@ package struct SnapshotSending {
     package mutating func request(_ message: Message, at now: Instant) -> Bool {
         assert(message.type == .snapshot, "\(message.type.name) needs no copy of the database")
         let peer = message.to
-        guard underWay.count + waiting.count + (fixed?.messages.count ?? 0) < Self.limit,
-            !underWay.contains(peer), !waiting.contains(where: { $0.to == peer }),
+        guard inFlight.count + waiting.count + (fixed?.messages.count ?? 0) < Self.limit,
+            !inFlight.contains(peer), !waiting.contains(where: { $0.to == peer }),
             fixed?.messages.contains(where: { $0.to == peer }) != true,
             !failures.contains(where: { $0.peer == peer && now < $0.until })
         else { return false }
@@ -69,12 +69,12 @@ package struct SnapshotSending {
             fixed = nil
             checkInvariants()
         }
-        underWay.append(contentsOf: fixed?.messages.map(\.to) ?? [])
+        inFlight.append(contentsOf: fixed?.messages.map(\.to) ?? [])
         return fixed
     }
 
     /// The snapshot is not sent.
-    package mutating func dropped(_ peer: MemberID) { underWay.removeAll { $0 == peer } }
+    package mutating func dropped(_ peer: MemberID) { inFlight.removeAll { $0 == peer } }
 
     /// The transfer of a snapshot to a peer has ended.
     /// - Parameter bytes: of the database.
@@ -111,15 +111,15 @@ package struct SnapshotSending {
     /// Whether the log must not be truncated now.
     /// - Parameter isBehind: whether a peer needs entries that would be dropped.
     package func keepsLog(at now: Instant, isBehind: (MemberID) -> Bool = { _ in true }) -> Bool {
-        !underWay.isEmpty || !waiting.isEmpty || fixed != nil || now < keepsLogUntil
+        !inFlight.isEmpty || !waiting.isEmpty || fixed != nil || now < keepsLogUntil
             || receivers.contains { now < $0.until && isBehind($0.peer) }
     }
 
     private func checkInvariants() {
-        let count = underWay.count + waiting.count + (fixed?.messages.count ?? 0)
+        let count = inFlight.count + waiting.count + (fixed?.messages.count ?? 0)
         precondition(count <= Self.limit, "\(count) snapshots at once")
         assert(
-            Set(underWay + (waiting + (fixed?.messages ?? [])).map(\.to)).count == count, "a peer gets two snapshots")
+            Set(inFlight + (waiting + (fixed?.messages ?? [])).map(\.to)).count == count, "a peer gets two snapshots")
         assert(Set(failures.map(\.peer)).count == failures.count, "a peer has two pauses")
     }
 }

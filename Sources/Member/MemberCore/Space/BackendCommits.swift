@@ -16,7 +16,7 @@ package struct BackendCopyOrder: Sendable {
     /// Only the file's hash is wanted, for which the version that the member itself reads is enough.
     package var isToHash = false
     /// From then on a full disk fails the request.
-    var patience = Instant(nanoseconds: 0)
+    var fullDiskDeadline = Instant(nanoseconds: 0)
     /// The file may get later changes too, so the caller's rights are checked again with the result.
     var caller: Caller?
 }
@@ -40,7 +40,7 @@ package struct BackendCompletion: Sendable {
 struct BackendCommits {
     private var copies: [BackendCopyOrder] = []
     /// Copies requested from the backend thread.
-    private var copiesUnderWay = 0
+    private var copiesInFlight = 0
     var schedule: CheckpointSchedule
     private var cycles: CompactionCycles
     private var nextReaderReport: Instant
@@ -60,7 +60,7 @@ struct BackendCommits {
     }
 
     /// Tells the backend how much free space its file keeps. A full disk needs all of it back.
-    mutating func planRoom(isDiskFull: Bool, _ context: MemberContext) {
+    mutating func planFreeSpace(isDiskFull: Bool, _ context: MemberContext) {
         if isDiskFull { cycles = CompactionCycles(now: context.now) }
         context.applier.backend.room = cycles.room(compacted: context.applier.store.compactRevision, at: context.now)
     }
@@ -101,7 +101,9 @@ struct BackendCommits {
     mutating func release(into output: inout MemberOutput, _ context: MemberContext) {
         if let (batch, sequence) = held {
             guard context.node.isDurable(sequence) else { return }
-            (output.commit, held, running) = (batch, nil, (context.now, WALStallDetector.slow))
+            output.commit = batch
+            held = nil
+            running = (context.now, WALStallDetector.slow)
         }
         output.copiesDatabase = exchange(&copiesDatabase, with: false)
     }
@@ -123,7 +125,8 @@ struct BackendCommits {
     }
 
     mutating func abandon(_ context: MemberContext) {
-        (running, isAbandoned) = (nil, true)
+        running = nil
+        isAbandoned = true
         context.log(
             .error, "the damaged database takes no more commits; changes stay in the WAL and in memory",
             ["path": context.configuration.backendPath])
@@ -156,12 +159,12 @@ struct BackendCommits {
     mutating func requestCopy(
         for address: RequestToken, of caller: Caller?, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
-        guard copies.count + copiesUnderWay < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
+        guard copies.count + copiesInFlight < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
         copies.append(
             BackendCopyOrder(
                 address: address, index: context.applier.backend.consistentIndex,
                 storageVersion: context.storageVersion, isToHash: toHash,
-                patience: context.now + DiskSpace.retryInterval * 2, caller: caller))
+                fullDiskDeadline: context.now + DiskSpace.retryInterval * 2, caller: caller))
     }
 
     /// Takes out the copies that the backend thread can make now, and answers requests for hashes. Refuses those whose
@@ -174,7 +177,7 @@ struct BackendCommits {
         }
         let committed = context.applier.backend.committedIndex
         func isDecided(_ order: BackendCopyOrder) -> Bool {
-            order.index <= committed || isDiskFull && context.now >= order.patience
+            order.index <= committed || isDiskFull && context.now >= order.fullDiskDeadline
         }
         var ready: [BackendCopyOrder] = []
         for order in copies where isDecided(order) {
@@ -187,10 +190,10 @@ struct BackendCommits {
             }
         }
         copies.removeAll(where: isDecided)
-        copiesUnderWay += ready.count
+        copiesInFlight += ready.count
         let backend = context.applier.backend
         assert(copies.allSatisfy { $0.index <= backend.consistentIndex }, "a copy waits for what is not applied")
-        assert(copies.count + copiesUnderWay <= ClientLimits.awaitedCopies, "more copies than clients may wait for")
+        assert(copies.count + copiesInFlight <= ClientLimits.awaitedCopies, "more copies than clients may wait for")
         return ready
     }
 
@@ -211,9 +214,9 @@ struct BackendCommits {
     mutating func copied(
         _ copy: Result<BackendCopy, BackendError>, for order: BackendCopyOrder, _ context: MemberContext
     ) {
-        precondition(copiesUnderWay > 0, "a copy that was not requested")
+        precondition(copiesInFlight > 0, "a copy that was not requested")
         assert(!order.isToHash, "a hash needs no copy of the file")
-        copiesUnderWay -= 1
+        copiesInFlight -= 1
         switch copy {
         case .success(let copy):
             do throws(EtcdError) { try context.authorizeAgain(.snapshot, for: order.caller) } catch {

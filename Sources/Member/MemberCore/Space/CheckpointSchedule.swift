@@ -41,12 +41,18 @@ package struct CheckpointSchedule {
         let planned: Instant = since + max(shortest, wait)
         // Not at once: a compaction may remove the rows that wait.
         if gathered.isUrgent, urgentBy == nil { urgentBy = now + shortest }
-        (oldestChange, due) = (since, min(planned, urgentBy ?? planned))
+        oldestChange = since
+        due = min(planned, urgentBy ?? planned)
     }
 
     /// Applying entries took this long.
     mutating func applied(in duration: Duration) { replay += duration }
 
     /// A commit of all changes has begun.
-    mutating func began() { (oldestChange, urgentBy, replay, due) = (nil, nil, .zero, nil) }
+    mutating func began() {
+        oldestChange = nil
+        urgentBy = nil
+        replay = .zero
+        due = nil
+    }
 }

@@ -71,8 +71,8 @@ struct Compaction {
         if let revision = store.compactingRevision, !context.configuration.has(.compactPastReader) {
             let isAwaited: Bool = isAwaited || !waiting.isEmpty
             if isUrgent || isAwaited || context.now - begun.time >= MemberLimits.pinDuration {
-                let patience: Duration = isAwaited ? MemberLimits.awaitedPinDuration : MemberLimits.pinDuration
-                ranges.recallResponses(before: revision, patience: isUrgent ? .zero : patience, context)
+                let idleTimeout: Duration = isAwaited ? MemberLimits.awaitedPinDuration : MemberLimits.pinDuration
+                ranges.revokePins(before: revision, idleTimeout: isUrgent ? .zero : idleTimeout, context)
             }
             if ranges.needsHistory(before: revision) { return false }
         }
@@ -129,6 +129,7 @@ struct Compaction {
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
         for answer in waiting { context.responses.refuse(answer.address, error) }
-        (waiting, begun) = ([], nil)
+        waiting = []
+        begun = nil
     }
 }

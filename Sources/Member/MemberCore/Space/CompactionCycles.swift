@@ -29,7 +29,8 @@ package struct CompactionCycles {
         if let former = exchange(&revision, with: compacted), former != compacted {
             cycles = cycles.dropFirst() + [(written, now - began)]
             usual = (cycles.map(\.bytes).sorted()[1], cycles.map(\.length).sorted()[1])
-            (began, written) = (now, 0)
+            began = now
+            written = 0
         }
         // Each iteration comes here, and a product of durations takes 500 instructions.
         let isRegular: Bool = usual.length < Self.longestCycle && now - began < usual.length + usual.length

@@ -87,19 +87,22 @@ struct Defragmentation {
                 .unknown, "martlet: the file is unchanged; cannot write its copy: \(error)")
             for address in served { context.responses.refuse(address, refusal) }
         }
-        (stage, served) = (.idle, [])
+        stage = .idle
+        served = []
     }
 
     /// The run starts over with the new store's file.
     mutating func storeReplaced(_ context: MemberContext) {
         if case .copying(_, hasStep: true) = stage { preconditionFailure("a step has followed the file's replacement") }
         waiting = (served + waiting.map(\.address)).map { ($0, context.applier.store.compactRevision) }
-        (stage, served) = (.idle, [])
+        stage = .idle
+        served = []
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
         for address in served + waiting.map(\.address) { context.responses.refuse(address, error) }
-        (served, waiting) = ([], [])
+        served = []
+        waiting = []
     }
 
     // MARK: Log

@@ -13,9 +13,9 @@ struct QuotaReserve {
     private static let compactionStart: Int = 90
     private static let compactionGoal: Int = 75
     /// The reserve counts as left only below this, so that a store that hovers at its quota renews no shares.
-    private static let roomAgain: Int = 95
+    private static let reserveExit: Int = 95
     /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:isFetched:)`.
-    private static let surveySlice: Int = 2000
+    private static let scanSlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
 
     private let quota: Int
@@ -36,9 +36,12 @@ struct QuotaReserve {
     /// Nil without a reserve.
     init?(_ configuration: MemberConfiguration, now: Instant) {
         guard let quota = configuration.quotaBytes, configuration.reserveBytes > 0 else { return nil }
-        (self.quota, size) = (Int(quota), Int(configuration.reserveBytes))
+        self.quota = Int(quota)
+        size = Int(configuration.reserveBytes)
         shares = ReserveShares(size: size)
-        (nextSample, nextCompaction, nextRefusalLine) = (now, now, now)
+        nextSample = now
+        nextCompaction = now
+        nextRefusalLine = now
     }
 
     private func percent(_ share: Int) -> Int { quota / 100 * share }
@@ -57,7 +60,8 @@ struct QuotaReserve {
         guard cost > 0, store.bytesForQuota + cost >= quota else { return }
         enter(context)
         let used: Int = max(0, store.bytesForQuota - quota)
-        var (worst, culprit): (ReserveShares.Verdict, [UInt8]?) = (.admitted, nil)
+        var worst = ReserveShares.Verdict.admitted
+        var culprit: [UInt8]?
         var held: Int = 0
         if kind == .leaseGrant {
             held = max(0, store.leaseCount - (leasesAtMark ?? store.leaseCount)) * QuotaCost.lease
@@ -72,7 +76,10 @@ struct QuotaReserve {
             let growth: Int = store.ledger.flatMap { $0.isMarked ? $0.account(of: prefix).growth : nil } ?? 0
             let verdict: ReserveShares.Verdict = shares.judge(change, held: growth + cost, used: used)
             held = max(held, growth)
-            if verdict > worst { (worst, culprit) = (verdict, prefix) }
+            if verdict > worst {
+                worst = verdict
+                culprit = prefix
+            }
         }
         if worst == .admitted { return }
         if worst == .needsConnection, shares.charge(client, cost, held: held, used: used, at: context.now) { return }
@@ -108,13 +115,14 @@ struct QuotaReserve {
 
     /// The rows alone do not show that a key has grown, or has replaced another one, once its history is compacted.
     private func storeMarks(_ context: MemberContext) {
-        let (store, backend) = (context.applier.store, context.applier.backend)
+        let store = context.applier.store
+        let backend = context.applier.backend
         let marks: [UInt8]? = store.ledger.flatMap { $0.isMarked ? $0.encodedMarks : nil }
         guard marks != (try? backend.get(MartletKey.reserveMarks, in: .martlet)) else { return }
         if let marks {
             backend.put(MartletKey.reserveMarks, marks, in: .martlet)
             backend.put(MartletKey.reserveLeases, Array(String(leasesAtMark ?? store.leaseCount).utf8), in: .martlet)
-        } else if store.bytesForQuota < percent(Self.roomAgain) {
+        } else if store.bytesForQuota < percent(Self.reserveExit) {
             for key in [MartletKey.reserveMarks, MartletKey.reserveLeases] { backend.delete(key, in: .martlet) }
         }
     }
@@ -142,16 +150,16 @@ struct QuotaReserve {
 
     /// Called in each iteration.
     /// - Returns: the rows that another thread has to bring into memory for the next slice.
-    mutating func survey(_ context: MemberContext) -> SurveyFetch? {
+    mutating func scan(_ context: MemberContext) -> SurveyFetch? {
         let store: KeyValueStore = context.applier.store
         beginLedger(of: store)
         guard store.hasRowsToSurvey else { return nil }
-        do throws(StoreError) { try store.surveyRows(limit: Self.surveySlice, isFetched: rows == .fetched) } catch {
+        do throws(StoreError) { try store.surveyRows(limit: Self.scanSlice, isFetched: rows == .fetched) } catch {
             _ = context.clientError(error)
             store.ledger = nil
         }
         guard rows != .requested else { return nil }
-        let fetch: SurveyFetch? = store.rowsToFetch(limit: Self.surveySlice)
+        let fetch: SurveyFetch? = store.rowsToFetch(limit: Self.scanSlice)
         rows = fetch == nil ? .unchecked : .missing
         return fetch
     }
@@ -177,12 +185,15 @@ struct QuotaReserve {
         let store: KeyValueStore = context.applier.store
         let used: Int = store.bytesForQuota
         if used >= quota { enter(context) }
-        if used < percent(Self.roomAgain), store.ledger?.isMarked == true {
+        if used < percent(Self.reserveExit), store.ledger?.isMarked == true {
             store.ledger?.isMarked = false
             context.log(.info, "there is room below the quota again", fields(context))
         }
         storeMarks(context)
-        if used < percent(Self.ledgerEnd) { (store.ledger, named) = (nil, nil) }
+        if used < percent(Self.ledgerEnd) {
+            store.ledger = nil
+            named = nil
+        }
         guard store.ledger?.isComplete == true, named.map({ context.now >= $0.until }) ?? true else { return }
         let filling: [UInt8]? = store.ledger?.filling.prefix
         if named == nil || named?.prefix != filling { context.log(.warn, "the store is nearly full", fields(context)) }

@@ -54,7 +54,8 @@ struct EntryTimeline {
 
     /// Of the first record that ends at `index` or later.
     private func position(of index: LogIndex) -> Int {
-        var (low, high) = (0, records.count)
+        var low = 0
+        var high = records.count
         while low < high {
             let middle = (low + high) / 2
             if records[middle].lastIndex < index { low = middle + 1 } else { high = middle }

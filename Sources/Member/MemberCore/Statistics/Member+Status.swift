@@ -89,7 +89,7 @@ extension Member {
         metrics.appliedIndex = context.node.applied
         let progress: ProgressMap = context.node.status.progress
         metrics.matches = progress.ids.compactMap { id in progress[id].map { (id, $0.match) } }
-        metrics.proposalsPending = context.proposals.awaitingApply.count + admission.awaitingWindow.count
+        metrics.proposalsPending = context.proposals.awaitingApply.count + admission.awaitingBudget.count
         metrics.isInstallingSnapshot = snapshots.isInstalling
         metrics.isDiskFull = space.isDiskFull(at: context.now)
         addHealth(to: &metrics)

@@ -15,7 +15,8 @@ package struct ReserveStatistics: Sendable {
         init?(filling ledger: SpaceLedger?) {
             guard let ledger, ledger.isComplete else { return nil }
             let filling: (prefix: [UInt8]?, bytes: Int) = ledger.filling
-            (name, bytes) = (filling.prefix.map(ReserveStatistics.text) ?? "(many prefixes)", filling.bytes)
+            name = filling.prefix.map(ReserveStatistics.text) ?? "(many prefixes)"
+            bytes = filling.bytes
             key = filling.prefix ?? []
         }
     }

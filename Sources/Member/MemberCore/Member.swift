@@ -10,13 +10,17 @@ internal import MartletWatch
 package import Platform
 internal import RaftCore
 
-/// A member of a cluster as a pure state machine: events and the time in, output out. It reads no clock, file or random
-/// number. `MemberLoop` drives it on a thread, the simulation on virtual time.
+/// One member of a cluster, as a pure state machine: the caller passes events and the time to `iterate`, and carries
+/// out the output. The member reads no clock, file or random number. `MemberLoop` drives it on a thread, and the
+/// simulation drives it on virtual time.
 ///
-/// The member coordinates its parts. Each part is a struct that owns its state and gets the shared `MemberContext`.
+/// The member coordinates its parts. Each part is a struct that owns its state and is passed the shared
+/// `MemberContext`.
 ///
-/// Invariants, checked after each iteration: (1) applied ≤ committed; (2) the backend file's index ≤ the backend's;
-/// (3) raft's applied index ≤ that of the store, which is committed and in the backend.
+/// Invariants, checked after each iteration:
+/// 1. Raft's applied index is at most its commit index.
+/// 2. The index in the backend file is at most the backend's index in memory.
+/// 3. Raft's applied index is at most the store's, whose entries are all committed and in the backend.
 package final class Member {
     let context: MemberContext
     var entries = CommittedEntries()
@@ -25,9 +29,11 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
-    /// The state of users and roles that the watches know of; nil if they must be told in any case.
+    /// The auth state that the watches were last sent. It is nil if they must be sent the state even if it is
+    /// unchanged.
     var accessOfWatches: (revision: UInt64, isEnabled: Bool)?
-    /// Whether a request was taken in behind this iteration's proposals, so that the next iteration is due at once.
+    /// Whether a request was dispatched after this iteration had made its proposals, so the next iteration is due at
+    /// once.
     var hasLateRequests: Bool = false
     private var hasRecordedAuthentication: Bool = false
     var admission: AdmissionQueues
@@ -78,45 +84,45 @@ package final class Member {
 
     // MARK: - Iteration
 
-    /// One iteration: takes in everything that has happened, and returns everything that has to be done.
-    /// - Parameter events: emptied.
+    /// Runs one iteration: processes everything that has happened, and returns everything that the caller has to do.
+    /// - Parameter events: The events since the last iteration. The array is empty on return.
     package func iterate(_ events: inout [MemberEvent], now: Instant) -> MemberOutput {
         context.time.advance(to: now)
         var output = MemberOutput(wakeAt: now)
         let appliedBefore = context.node.applied
         if context.failure == nil {
             let hasCaughtUp = catchUpRaftClock()
-            // 1. Requests, peers' messages and completed work.
+            // 1. Handle client requests, messages from peers and completed work.
             ranges.beginIteration()
             hasLateRequests = false
             limitBacklog()
             releaseHeld(in: state)
             acceptAwaitingTokens()
             for event in events { handle(event, &output) }
-            // 2. Time.
+            // 2. Advance raft's clock.
             let hasTicked = advanceRaftClock() || hasCaughtUp
             campaignEarly()
             versions.update(context)
-            // 3. Proposals.
+            // 3. Hand the queued proposals to raft.
             releaseChanges()
             messages.proposalsAwaitingLeader.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
             leases.proposeDue(waitingReads: rounds.count, context)
             rounds.begin(context)
-            // 4. Raft: messages, log work, committed entries.
+            // 4. Run raft: send messages, hand out WAL work and apply committed entries.
             runRaft(&output)
             leases.followLeadership(context)
             if let work = rounds.takeWrite(context) { output.log.append(work) }
             context.startup.applied(
                 context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))
-            // 5. Responses.
+            // 5. Answer the waiting reads, expire deadlines and publish events.
             answerConfirmedReads()
             if hasTicked { runTick(&output) }
             transfers.finish(context)
             pace.note(context.applier.store.counters)
             publishEvents()
-            // 6. Background work.
+            // 6. Run a slice of the background work.
             runBackgroundWork(&output)
             integrity.compareChecksums(context)
             refuseClientsInQuarantine()
@@ -149,7 +155,8 @@ package final class Member {
             integrity.checkForDamage(context, known: reason)
         case .scrubbed(let isComplete):
             scrub.stepEnded(isComplete: isComplete, context)
-            // In a cluster with few writes, the checksums of applied entries would not show a difference for long.
+            // Compare the data with the peers' after each scrub. In a cluster with few writes, the apply checksums
+            // would take a long time to show a difference.
             if isComplete { contact.requestComparison(context) }
         case .copied(let copy): snapshots.databaseCopied(copy, context)
         case .copiedForClient(let order, let copy): commits.copied(copy, for: order, context)
@@ -171,7 +178,7 @@ package final class Member {
         }
     }
 
-    /// Advances raft's clock by the ticks for which a follower had set no timer.
+    /// Advances raft's clock by the ticks for which a follower had set no timer, and returns whether there were any.
     private func catchUpRaftClock() -> Bool {
         let count: Int = ticks.takeUntimed(at: context.now)
         guard count > 0 else { return false }
@@ -180,7 +187,7 @@ package final class Member {
         return true
     }
 
-    /// Advances raft's clock by the tick that is due.
+    /// Advances raft's clock if the timer's tick is due, and returns whether it was.
     private func advanceRaftClock() -> Bool {
         guard let late = ticks.takeTimed(at: context.now) else { return false }
         checkHealth(late: late)
@@ -188,14 +195,14 @@ package final class Member {
         return true
     }
 
-    /// After a start there is no leader whose lease has to end, so the first campaign need not wait for an election
-    /// timeout.
+    /// Starts the first campaign without waiting for an election timeout. After a start there is no leader whose lease
+    /// has to expire first.
     private func campaignEarly() {
         guard !firstElection.isOver, context.configuration.advancesInitialElectionTicks else { return }
         if context.hasLeader { return firstElection.isOver = true }
         guard context.node.applied == context.node.committed else { return }
         let voters = context.node.configuration.voters.ids
-        // Without a pre-vote a campaign would depose a leader that this member has not heard yet.
+        // Without pre-vote, a campaign would depose a leader that this member has not heard from yet.
         guard voters == [context.localID] || (context.configuration.preVote && context.quarantine == nil) else {
             return
         }
@@ -205,7 +212,7 @@ package final class Member {
         if isDue { context.node.campaign() }
     }
 
-    /// What is done once a tick: deadlines, and compactions that are due.
+    /// Does the work that is due once a tick, such as expiring deadlines and proposing automatic compactions.
     private func runTick(_ output: inout MemberOutput) {
         if output.log.isEmpty, log.isQuiet(at: context.now), let work = context.node.syncCommitIndex() {
             output.log.append(work)
@@ -215,7 +222,8 @@ package final class Member {
         expireChanges()
         context.proposals.dropAbandoned()
         reconfiguration.expire(context)
-        // The read index that confirms leadership serves all of them.
+        // This member now leads, so it answers these lease requests itself. One read index confirms its leadership for
+        // all of them.
         for waiter in leases.retry(context) {
             rounds.enqueue(
                 .init(
@@ -237,7 +245,8 @@ package final class Member {
         compaction.proposeDue(context)
         reserve?.tick(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
-        // Another member's database is a little older than this one's state.
+        // A database fetched from another member is a little older than this member's state, so the log must keep the
+        // entries in between.
         let awaitsDatabase =
             context.quarantine != nil && context.configuration.resyncsCorruptMember
             && !context.configuration.has(.trimBehindFetchedDatabase)
@@ -246,7 +255,7 @@ package final class Member {
     }
 
     private func runBackgroundWork(_ output: inout MemberOutput) {
-        // The rows of changes that are not published yet are needed.
+        // Compaction waits for the publication of events, which still needs the rows of unpublished changes.
         if !hasUnpublishedEvents {
             compaction.removeHistory(
                 behind: &ranges, at: pace, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context),
@@ -296,13 +305,14 @@ package final class Member {
         assert(
             !output.peers.messages.contains { $0.type == .snapshot }, "a snapshot would arrive without its database")
         messages.reduce(&output.peers.messages, at: context.now)
-        // The leader compares its own delays with those of its followers, so one that has any measures every tick.
+        // The leader compares its own delays with those of its followers, so a follower that has delays sets a timer
+        // for every tick in order to measure them.
         let delay: Duration = context.health.own.delay
         let isPunctual: Bool = delay + delay < context.configuration.heartbeatInterval
         ticks.plan(heartbeat: isPunctual ? messages.lastHeartbeat : nil, at: context.now)
     }
 
-    /// When the next iteration is due even if no event arrives.
+    /// The time at which the next iteration is due even if no event arrives.
     private var nextIteration: Instant {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
@@ -323,7 +333,7 @@ package final class Member {
         precondition(backend.committedIndex <= backend.consistentIndex, "the backend file is ahead of the backend")
         precondition(context.node.applied <= context.appliedIndex, "raft has applied more than the store")
         precondition(context.appliedIndex <= context.node.committed, "the store holds an entry that is not committed")
-        // After an error the iteration has ended early.
+        // After an error the iteration has ended early, so the remaining invariants need not hold.
         guard context.failure == nil else { return }
         precondition(context.appliedIndex <= backend.consistentIndex, "the backend lacks an applied entry")
         assert(!entries.isEmpty || context.node.applied == context.appliedIndex, "raft waits for an applied entry")
@@ -334,7 +344,8 @@ package final class Member {
 
     // MARK: - Backend
 
-    /// A snapshot must neither delay the start nor take away log entries that are still needed.
+    /// Whether a snapshot or a trim may drop log entries now. Neither may delay the start or drop entries that are
+    /// still needed.
     private var mayShortenLog: Bool {
         versions.isPublished && !snapshots.isTaking && !snapshots.isReceiving && !integrity.state.resync.holdsLog
             && entries.isEmpty
@@ -348,13 +359,14 @@ package final class Member {
     }
 
     private func commitBackend(_ output: inout MemberOutput) {
-        // The changes of an entry that could not be applied may be incomplete.
+        // After a failure nothing is committed, because the entry that failed may be only partly applied.
         guard context.failure == nil else { return }
         commits.planFreeSpace(isDiskFull: space.isDiskFull(at: context.now), context)
         let isDue = commits.isDue(
             entryBytes: entries.bytesSinceFreeze, isUrgent: defragmentation.awaitsCommit || space.isScarce(context),
             context)
-        // A leader's snapshot is durable after the entries of a held batch, so that goes to the former file.
+        // Release a held batch on every path. Its entries become durable before a leader's snapshot does, so the batch
+        // goes to the file that the snapshot will replace.
         defer { commits.release(into: &output, context) }
         // A commit to a file that is about to be replaced would be lost.
         guard !snapshots.isInstalling, !integrity.state.resync.isReplacingDatabase else { return }
@@ -369,20 +381,22 @@ package final class Member {
         if snapshots.copiesDatabase(isCommitting: hasBegun, context) { commits.copiesDatabase = true }
     }
 
-    /// What log and backend file do not hold yet, for a clean stop. The commit must not be written before all of the
-    /// log is durable. After ``backendCommitted(_:)`` there may be another one. No iteration may follow.
+    /// Returns, for a clean shutdown, the data that the WAL and the backend file do not hold yet.
+    ///
+    /// The caller must make the whole WAL durable before it writes the commit. After ``backendCommitted(_:)`` a further
+    /// call may return another commit. No iteration may follow.
     package func lastWork() -> (log: WALWork?, commit: CommitBatch?) {
         finishWrite()
         return (context.node.releaseHeldState(), commits.takeHeld() ?? context.applier.backend.freeze())
     }
 
-    /// The backend thread has written a batch after the last iteration.
+    /// Records that the backend thread has written a batch after the last iteration.
     package func backendCommitted(_ completion: BackendCompletion) {
         commits.committed(completion, context)
         compaction.committed(context)
     }
 
-    /// The driver reports how long an iteration took in which entries were applied.
+    /// Records the duration of an iteration that applied entries, as measured by the driver, and warns if it was slow.
     package func applied(in duration: Duration) {
         commits.schedule.applied(in: duration)
         let applier = context.applier
@@ -421,7 +435,7 @@ package final class Member {
         }
     }
 
-    /// Refuses the clients that wait for something that shows or depends on the data, once quarantine begins.
+    /// Refuses the waiting clients whose responses would show or depend on the data, if quarantine has just begun.
     func refuseClientsInQuarantine() {
         guard integrity.hasEnteredQuarantine else { return }
         integrity.hasEnteredQuarantine = false
@@ -442,7 +456,7 @@ package final class Member {
         compaction.refuseAll(error, context)
     }
 
-    /// The member cannot continue.
+    /// Refuses every waiting request, because the member cannot continue.
     private func refuseEverything() {
         refuseClients(.stopped)
         refuseHeld(.stopped)
@@ -463,7 +477,7 @@ package final class Member {
     }
 }
 
-// What the driver, tests and the simulation look at.
+// The driver, the tests and the simulation inspect the member through these accessors.
 extension Member {
     package var localID: MemberID { context.localID }
     package var clusterID: ClusterID { context.clusterID }
@@ -472,19 +486,19 @@ extension Member {
     package var hasLeader: Bool { context.hasLeader }
     package var term: Term { context.node.term }
     package var committedIndex: LogIndex { context.node.committed }
-    /// The oldest entry in memory.
+    /// The index of the oldest log entry in memory.
     package var firstIndex: LogIndex { context.node.firstIndex }
     package var revision: Int64 { context.applier.store.currentRevision }
     package var localMember: ClusterMember? { context.applier.cluster.local }
     package var memberCount: Int { context.applier.cluster.members.count }
     package var quarantine: Quarantine? { context.quarantine }
-    /// Proposals that wait for a leader.
+    /// The number of proposals that wait for a leader.
     package var queuedProposals: Int { context.proposals.queuedCount }
-    /// Whether history is being removed.
+    /// Whether a compaction is removing history.
     package var isCompacting: Bool { context.applier.store.isCompacting }
     /// The peers whose state differs from this member's, ordered by ID.
     package var divergences: [Divergence] { integrity.state.divergences }
-    /// Members that a majority contradicts, ordered by ID.
+    /// The members whose data a majority contradicts, ordered by ID.
     package var divergenceSuspects: [MemberID] { integrity.state.suspects }
     package func noteDivergence(_ found: Divergence) { integrity.noteDivergence(found, context) }
     package func settleDivergence(with member: MemberID) { integrity.settleDivergence(with: member, context) }

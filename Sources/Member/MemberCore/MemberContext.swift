@@ -18,18 +18,18 @@ final class MemberContext {
     var time: IterationTime
     var ids: RequestIDGenerator
 
-    /// Raft, and the log work that is not durable yet.
+    /// The raft state machine, together with the WAL work that is not durable yet.
     var node: RaftNode
     /// The leader as raft's last `Ready` reported it.
     var leader: LeaderRecord
     var startup: Startup
     /// The raft configuration after the last applied change, for the next snapshot.
     var confState: ConfState
-    /// The applied state. Replaced as a whole when a snapshot of the leader is installed.
+    /// The applied state. It is replaced as a whole when a leader's snapshot is installed.
     var applier: Applier
     /// The last entry that `applier` has applied. Raft's own applied index follows in batches.
     var appliedIndex: LogIndex
-    /// Why the member serves no clients; nil while it does. Stored in the backend, too.
+    /// The reason why the member serves no clients, or nil outside quarantine. The backend stores it too.
     var quarantine: Quarantine?
     var peers: PeerRecords
     var health = ClusterHealth()
@@ -37,7 +37,7 @@ final class MemberContext {
     var proposals = Proposals()
 
     var responses = ResponseBuffer()
-    /// Results of entries are encoded here before it is known whether a client waits for them.
+    /// A buffer into which an entry's result is encoded before it is known whether a client waits for it.
     var scratch: [UInt8] = []
     var outgoing = PeerWork()
     var lines: [LogLine] = []
@@ -83,7 +83,7 @@ final class MemberContext {
         lines.append(LogLine(level, message, fields))
     }
 
-    /// Ends the member after this iteration. The first reason is kept.
+    /// Stops the member after this iteration. If it is called several times, the first error is kept.
     func fail(_ error: MemberError) {
         assert(error.kind != .noSpace, "a full disk ends no member")
         if failure == nil { failure = error }
@@ -121,16 +121,16 @@ struct IterationTime {
 /// The leader that raft last reported.
 struct LeaderRecord {
     var id = MemberID.none
-    /// The term in which it was reported.
+    /// The term in which raft reported this leader.
     var term = Term.zero
-    /// When the newest leader became known; nil before the first.
+    /// The time at which the newest leader became known, or nil before the first leader.
     var knownSince: Instant?
-    /// When the last leader was lost; nil before that.
+    /// The time at which the last leader was lost, or nil if none has been lost.
     var lostAt: Instant?
-    /// Until when the lack of a leader counts as an election.
+    /// Until this time a missing leader counts as an election in progress, rather than as a lost quorum.
     var expectedUntil: Instant
 
-    /// Whether an election is likely under way, given that raft knows no leader.
+    /// Returns whether an election is probably in progress. The caller has checked that raft knows no leader.
     func isExpected(at now: Instant) -> Bool { id != .none || now < expectedUntil }
 }
 
@@ -147,7 +147,7 @@ extension MemberContext {
         return header
     }
 
-    /// The same as a protobuf message.
+    /// The header with the store's current revision, as a protobuf message.
     var fullHeader: Etcdserverpb_ResponseHeader {
         var header = Etcdserverpb_ResponseHeader()
         header.clusterID = clusterID.rawValue
@@ -164,8 +164,9 @@ extension MemberContext {
         return header
     }
 
-    /// The members for responses about the cluster. This member may serve before it has published itself, and is listed
-    /// with its client URLs even then: etcd's Go client takes them for its endpoints, and never recovers from none.
+    /// The member list for responses about the cluster. This member may serve before it has published its attributes,
+    /// but is listed with its client URLs even then: etcd's Go client uses those URLs as its endpoints, and never
+    /// recovers from an empty list.
     var listedMembers: [Etcdserverpb_Member] {
         applier.cluster.members.map { member in
             var entry = member.message
@@ -185,8 +186,8 @@ extension MemberContext {
         }
     }
 
-    /// Decodes a request of a client.
-    /// - Throws: what the client gets when the request is malformed.
+    /// Decodes a client's request by calling `body`.
+    /// - Throws: The error for the client if the request is malformed.
     func decode<Command>(_ body: () throws(WireError) -> Command) throws(EtcdError) -> Command {
         do { return try body() } catch { throw Self.malformed(error) }
     }
@@ -195,7 +196,8 @@ extension MemberContext {
         EtcdError(.internal, "grpc: error unmarshalling request: \(error)")
     }
 
-    /// What a client gets for an error of the store. An unreadable backend ends the member; a damaged page does not.
+    /// Converts an error of the store into the error for the client. An unreadable backend also stops the member; a
+    /// damaged page does not.
     func clientError(_ error: StoreError) -> EtcdError {
         switch error {
         case .backend(.damaged), .rejected(.damagedPage): return damagedPageError
@@ -207,17 +209,17 @@ extension MemberContext {
         }
     }
 
-    /// Whether a damaged page has been met in the backend file since it was opened. No copy can be made of it then.
+    /// Whether a damaged page has been found in the backend file since it was opened. Such a file cannot be copied.
     var hasDamagedPage: Bool { applier.backend.committedVersion.damage != nil }
 
     var damagedPageError: EtcdError { reachableVoters.isEmpty ? .damagedPage : .damagedPageHere }
 
-    /// Refuses a proposal that may still be committed after its deadline, with etcd's reason.
-    /// - Parameter start: when the request arrived.
+    /// Returns etcd's error for a proposal that has passed its deadline but may still be committed.
+    /// - Parameter start: The time at which the request arrived.
     func timeout(since start: Instant) -> EtcdError {
         assert(start <= now, "the request arrives in the future")
         assert(leader.knownSince.map { $0 <= now } ?? true, "the leader becomes known in the future")
-        // The former leader may have received it.
+        // The request arrived shortly before the leader changed, so it may have gone to the former leader.
         if let known = leader.knownSince, start < known, known - start < configuration.electionTimeout * 2 {
             return .timeoutDueToLeaderFailure
         }
@@ -242,8 +244,8 @@ extension MemberContext {
 // MARK: - Members
 
 extension MemberContext {
-    /// Among the other voters with a sound disk, if there are any, the one with the highest priority, and then with the
-    /// longest connection.
+    /// The voter to which this member should transfer its leadership. Among the connected voters it prefers a healthy
+    /// disk, then the highest priority, then the longest-lived connection.
     var successor: MemberID? {
         let voters = node.configuration.voters.ids
         let reports: [(member: MemberID, report: HealthReport)] = health.reports(of: voters)
@@ -258,7 +260,7 @@ extension MemberContext {
         return best?.id
     }
 
-    /// The other voters to which there is a connection.
+    /// The other voters to which this member has a connection.
     var reachableVoters: [MemberID] {
         node.configuration.voters.ids.filter { $0 != localID && peers.activity(of: $0) != nil }
     }

@@ -16,7 +16,7 @@ public struct MemberError: Error, Sendable, Equatable, CustomStringConvertible {
         case noSpace
         /// Data on disk or in a committed entry are damaged.
         case corruption
-        /// A feature of etcd that Martlet does not support yet.
+        /// The cluster or its data use a feature of etcd that Martlet does not support yet.
         case unsupported
     }
 

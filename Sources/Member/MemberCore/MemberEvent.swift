@@ -3,19 +3,19 @@ package import MartletBackend
 internal import Platform
 internal import RaftCore
 
-/// All inputs of a member except the passing of time. The loop and the simulator deliver the same values, so neither
-/// can reach a state that the other cannot.
+/// An input of a member; only the passing of time is not an event. `MemberLoop` and the simulator deliver the same
+/// values, so neither can reach a state that the other cannot.
 package enum MemberEvent: Sendable {
     case requests([ClientRequest], sink: SinkID)
     /// The WAL thread has finished work.
     case logged(WALCompletion)
     /// The backend thread has committed a batch.
     case committed(BackendCompletion)
-    /// A damaged page prevents the commit for good. The log and the memory keep its changes.
+    /// A damaged page makes the backend commit impossible for good. Its changes stay in the WAL and in memory.
     case commitAbandoned(reason: String)
     /// The backend thread has taken a step of the scrub, which may have been the last of its pass.
     case scrubbed(isComplete: Bool)
-    /// A report of the network from or about the other members.
+    /// The network has received something from the other members, or has news about them.
     case peer(PeerReport)
     /// The backend thread has begun to copy its file for peers.
     case copied(BackendCopy)
@@ -25,15 +25,15 @@ package enum MemberEvent: Sendable {
     case defragmented(DefragmentationProgress)
     /// The backend thread has opened the database of a leader's snapshot.
     case installed(InstalledSnapshot)
-    /// The backend thread has replaced the member's database by another member's, or has refused to.
+    /// The backend thread has replaced the member's database with another member's, or has refused to.
     case replaced(ReplacedDatabase)
     /// The rows of the last ``RowFetch`` are in memory.
     case rowsFetched
-    /// The process is shutting down: leadership is transferred first.
+    /// The process is shutting down, so the member should transfer its leadership.
     case leave
     case statistics(@Sendable (MemberStatistics) -> Void)
-    /// A disk operation of a thread failed. The member cannot continue, unless it is `.noSpace`: then the thread
-    /// retries.
+    /// A disk operation has failed on one of the member's threads. For `.noSpace` the thread retries; after any other
+    /// error the member cannot continue.
     case failed(MemberError)
 }
 
@@ -42,7 +42,7 @@ package struct LogLine: Sendable, Equatable {
     package enum Level: Sendable { case debug, info, warn, error }
     package var level: Level
     package var message: String
-    /// Names and values in the order in which they are printed.
+    /// The line's fields, in the order in which they are printed.
     package var fields: [Field]
 
     package struct Field: Sendable, Equatable {

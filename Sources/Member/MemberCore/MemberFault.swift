@@ -2,72 +2,74 @@ internal import Base
 package import MartletApply
 internal import MartletMembership
 
-/// Faults that can be injected in a debug build, to show that the scenarios of the simulation detect them.
+/// A bug that a debug build can inject into the member, to show that the simulation's scenarios detect it.
 ///
-/// Each is a bug that a member once had, or that another implementation has had. In a release build
-/// `MemberConfiguration.has(_:)` is the constant false.
+/// Each case is a bug that this or another implementation once had. In a release build `MemberConfiguration.has(_:)` is
+/// the constant false.
 package enum MemberFault: String, Sendable, CaseIterable {
-    /// Records an own snapshot in the log behind a leader's newer one, and takes the last record for the newest.
+    /// The member records its own snapshot in the WAL after a leader's newer one, and takes the last record for the
+    /// newest.
     case recordOlderSnapshotLast
-    /// Stops when a second leader's snapshot is durable before the first is installed.
+    /// The member stops when a second snapshot from a leader is durable before the first is installed.
     case installOneSnapshotOnly
-    /// Treats the log's contents at a start as durable, though a sync may have failed before.
+    /// The member treats the WAL's contents at start-up as durable, although an earlier sync may have failed.
     case trustPageCache
-    /// Stores the applied index only now and then, not with the effects of each entry, which are then applied again
-    /// after a restart.
+    /// The member stores the applied index only now and then, not with each entry's changes, so it applies entries
+    /// again after a restart.
     case storeIndexLate
-    /// Checks the permission for a change only where the client sent it, with the rights known there.
+    /// Only the member that received a write checks its permission, against the rights that it knows.
     case trustProposer
-    /// Answers linearizable reads before the entries up to their read index are applied.
+    /// The member answers linearizable reads before it has applied the entries up to their read index.
     case readBeforeApplied
     /// A new leader counts leases from their last grant, although a former leader has renewed them since.
     case forgetRenewals
-    /// A former leader goes on revoking the leases that expire by its own clock.
+    /// A former leader keeps revoking the leases that expire by its own clock.
     case revokeAsFormerLeader
-    /// Extends a lease only when a read index has confirmed its renewal, and lets it expire meanwhile.
+    /// The leader extends a lease only once a read index has confirmed the renewal, and lets it expire meanwhile.
     case extendAfterReadIndex
-    /// Acknowledges renewals for its own election timeout, and adds only its own as a grace, though others differ.
+    /// The member uses its own election timeout as both the leader lease's validity and the grace period, although
+    /// other members have different timeouts.
     case assumeEqualTimeouts
-    /// Removes compacted history that an unfinished read needs.
+    /// A compaction removes history that an unfinished read needs.
     case compactPastReader
-    /// Starts with the former database after a crash between the record of a leader's snapshot and its installation.
+    /// The member starts with its old database after a crash between recording a leader's snapshot and installing it.
     case installHalfSnapshot
-    /// Adds a member with the ID of one that was removed.
+    /// The cluster accepts a new member with the ID of a removed one.
     case reuseRemovedID
-    /// Judges requests by its own store from the start on, even if that is empty.
+    /// The member checks requests against its own store from the start, even if that store is empty.
     case serveBeforeState
-    /// Applies no entry before its own copy is durable.
+    /// The member applies no entry before its own copy is durable.
     case waitForOwnDisk
-    /// Commits the backend although the log lacks entries that are applied.
+    /// The member commits the backend although the WAL lacks entries that are applied.
     case commitAheadOfLog
-    /// Keeps all that its disk does not take in memory.
+    /// The member buffers in memory, without a limit, everything that its disk has not written.
     case bufferWithoutBound
-    /// Raises the NOSPACE alarm for history that only this member still holds.
+    /// The member raises the NOSPACE alarm for history that only it still holds.
     case alarmForOwnBacklog
-    /// Stays the leader however slow it is.
+    /// The leader keeps its leadership however slow it is.
     case leadWhileSlow
-    /// Hands over and refuses clients without proof that the others do better.
+    /// The member transfers leadership and refuses clients without evidence that the others are healthier.
     case trustSilence
-    /// Steps down when its log hangs, although no other member can lead.
+    /// The leader steps down when its WAL hangs, although no other member can lead.
     case stepDownForOwnDisk
     /// A candidate's election timeout runs while it waits for its own disk.
     case timeOutDuringOwnSync
-    /// Passes the checks of readiness while its log hangs.
+    /// The member passes the readiness checks while its WAL hangs.
     case readyWithHangingLog
-    /// Trims the log that a fetched database needs.
+    /// The member trims the log entries that it needs to bring a fetched database up to date.
     case trimBehindFetchedDatabase
-    /// Forgets its transfers for priority when it ceases to lead.
+    /// The member forgets its priority transfers when it stops leading.
     case forgetTransfers
-    /// Drops the proposals that followers forward during a transfer.
+    /// The leader drops the proposals that followers forward during a leadership transfer.
     case dropForwardedProposals
-    /// Applies and answers a change of the membership before the commit index that covers it is durable.
+    /// The member applies and answers a membership change before the commit index that covers it is durable.
     case applyChangeBeforeSync
-    /// Ends as soon as its own removal is committed, although the remaining member may not know of the commit.
+    /// The member stops as soon as its own removal is committed, although the remaining member may not know that.
     case leaveBeforeOthersKnow
-    /// Gives a compaction one slice after each pause, however much is written meanwhile.
+    /// A compaction gets only one slice after each pause, however much is written meanwhile.
     case compactWithoutPace
 
-    /// The corresponding fault of the applier, if it is one.
+    /// The fault to inject into the applier, or nil if this fault does not concern the applier.
     package var inApplier: ApplyFault? {
         switch self {
         case .storeIndexLate: .storeIndexLate
@@ -88,7 +90,7 @@ extension MemberConfiguration {
 }
 
 extension RaftCluster {
-    /// For ``MemberFault/reuseRemovedID``.
+    /// Forgets that `member` was removed, to inject ``MemberFault/reuseRemovedID``.
     mutating func forgetRemoval(of member: MemberID) {
         let others = removed.filter { $0 != member }
         self = RaftCluster(id: id, localID: localID, members: members, removed: others, version: version)

@@ -6,45 +6,45 @@ package import RaftCore
 
 /// The output of one iteration of a member, processed in the order of the fields.
 package struct MemberOutput {
-    /// For the peers; sent before the log is written.
+    /// The messages and other work for the peers. They are sent before the WAL is written.
     package var peers = PeerWork()
-    /// For the WAL thread.
+    /// The work for the WAL thread, in order.
     package var log: [WALWork] = []
-    /// For the backend thread: at most one batch is under way.
+    /// The batch that the backend thread is to commit. At most one batch is in flight.
     package var commit: CommitBatch?
-    /// For the backend thread: copies of its file for clients.
+    /// The copies of the backend file that the backend thread is to make for clients.
     package var copies: [BackendCopyOrder] = []
-    /// For the backend thread, after the commit: its file is copied for peers.
+    /// Whether the backend thread is to copy its file for peers after the commit.
     package var copiesDatabase = false
-    /// For the backend thread, after the commit: the next step of a defragmentation.
+    /// Whether the backend thread is to run the next step of a defragmentation after the commit.
     package var defragments = false
-    /// For the backend thread, after the commit: the database that came with this snapshot becomes the member's.
+    /// A leader's snapshot whose database the backend thread is to install after the commit.
     package var install: Snapshot?
-    /// For the backend thread: another member's database becomes the member's.
+    /// Another member's database, which the backend thread is to install in place of this member's.
     package var replace: FetchedDatabase?
-    /// For the backend thread: databases of other members, and markers, to remove.
+    /// The paths of fetched databases and marker files that the backend thread is to remove.
     package var unwantedFiles: [String] = []
-    /// For the backend thread: the paths of empty files to create.
+    /// The paths of the empty marker files that the backend thread is to create.
     package var markers: [String] = []
-    /// For the backend thread: the next step of the scrub.
+    /// Whether the backend thread is to run the next step of the scrub.
     package var scrubs: Bool = false
-    /// For the thread that reads ahead.
+    /// The rows that the prefetch thread is to bring into memory.
     package var fetch: RowFetch?
-    /// For the sinks, in order.
+    /// The response batches to deliver to the sinks, in order.
     package var responses: [(sink: SinkID, batch: ResponseBatch)] = []
     package var statistics: [(reply: @Sendable (MemberStatistics) -> Void, value: MemberStatistics)] = []
     package var lines: [LogLine] = []
-    /// The member has published its attributes: clients may be served.
+    /// Whether the member has just published its attributes, so that clients may be served.
     package var becameReady = false
-    /// Leadership has been transferred, or there is no other voter: the member may be stopped.
+    /// Whether the member may be stopped, because it has transferred leadership or there is no other voter.
     package var hasLeft = false
-    /// The member has been removed from the cluster; it should be stopped.
+    /// Whether the member has been removed from the cluster and should be stopped.
     package var isRemoved = false
-    /// The member cannot continue, and must get no further input.
+    /// The error after which the member cannot continue. If it is set, the member must get no further input.
     package var failure: MemberError?
-    /// Entries were applied; the caller reports how long the iteration took.
+    /// Whether entries were applied. If so, the caller reports how long the iteration took.
     package var hasApplied = false
-    /// When the next iteration is due if no event arrives.
+    /// The time at which the next iteration is due if no event arrives.
     package var wakeAt: Instant
 
     package init(wakeAt: Instant) { self.wakeAt = wakeAt }

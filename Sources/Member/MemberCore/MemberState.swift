@@ -1,10 +1,11 @@
 package import MartletEtcdProto
 internal import MartletMVCC
 
-/// What a member knows of its cluster and what it can do, as one value. ``Condition/admission(of:requiresLeader:)`` is
-/// the table of what a client's request gets.
+/// The set of conditions that currently limit what a member can serve. `admission(of:)` uses it to decide whether a
+/// client's request is served, held or refused; ``Condition/admission(of:requiresLeader:)`` is the table of rules.
 public struct MemberState: Sendable, Equatable {
-    /// Several may hold at once. The first one in this order that does not serve a request decides.
+    /// One reason why a member may not serve some requests. Several conditions can hold at once; the first one, in the
+    /// order of the cases, that holds or refuses a request decides.
     package enum Condition: UInt16, Sendable, CaseIterable {
         /// The process is about to end.
         case stopping
@@ -14,27 +15,27 @@ public struct MemberState: Sendable, Equatable {
         case cutOff
         /// The committed entries of the member's own log are being applied after a start.
         case replaying
-        /// A founding or restored member that has never had the cluster's state.
+        /// The member is bootstrapping a cluster or was restored from a backup, and has never had the cluster's state.
         case founding
-        /// An added member that has never had the cluster's state.
+        /// The member was added to a running cluster, and has never had the cluster's state.
         case joining
         /// The member had the cluster's state in an earlier run, and has not caught up since its start.
         case returning
         /// The member's data are wrong.
         case quarantined
-        /// The disk hangs or is full, and what waits for it in memory is near its bound.
+        /// The disk hangs or is full, and the backlog that waits for it in memory is near its limit.
         case diskStalled
-        /// The log hangs or is full, so the member counts for no quorum. It serves what the others commit.
+        /// The WAL hangs or is full, so the member counts for no quorum. It still serves what the others commit.
         case logStalled
         case learner
         /// A leader's snapshot is about to replace the store, which is far behind.
         case installingSnapshot
-        /// There is no leader, and one is expected.
+        /// There is no leader, but an election is expected to produce one soon.
         case electing
         case diskFull
     }
 
-    /// No condition holds.
+    /// The state in which no condition holds, so every request is served.
     package static let serving: MemberState = MemberState()
 
     package private(set) var bits: UInt16 = 0
@@ -57,7 +58,8 @@ public struct MemberState: Sendable, Equatable {
     /// Whether the member has had the cluster's current state at some moment since its start.
     package var hasCaughtUp: Bool { ![.replaying, .founding, .joining, .returning].contains(where: contains) }
 
-    /// Whether the member refuses calls as a learner. One that has not caught up may have been promoted.
+    /// Whether the member refuses calls because it is a learner. This is false until it has caught up, because it may
+    /// have been promoted meanwhile.
     package var isServingLearner: Bool { contains(.learner) && servesClients }
 
     private static let unfit: MemberState = MemberState(
@@ -65,15 +67,17 @@ public struct MemberState: Sendable, Equatable {
 
     package func admission(of request: ClientRequest) -> Admission {
         let kind: RequestKind = RequestKind(request)
-        // Other members compare hashes before they serve, and forward requests to a leader that is about to stop.
+        // Requests from peers bypass the table: peers compare hashes before they serve, and they forward requests to a
+        // leader that is about to stop.
         if request.isFromPeer {
             // A leader lets leases expire in every state, so it must renew them in every state.
             if request.body.isRenewal { return .serve }
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
-        // A unary response that has begun was admitted whole, and fails only if its rows may be wrong.
+        // A unary response that has begun was admitted as a whole, so its later parts fail only if the rows may be
+        // wrong.
         if case .rangePart(let cursor) = request.body, cursor.left != nil, !contains(.quarantined) { return .serve }
-        // As in etcd, a learner's refusal goes before that for a missing leader.
+        // As in etcd, the error for a learner takes precedence over the error for a missing leader.
         if isServingLearner, case .refuse(let error) = Condition.learner.admission(of: kind, requiresLeader: false) {
             return .refuse(error)
         }
@@ -88,15 +92,17 @@ public struct MemberState: Sendable, Equatable {
         return .serve
     }
 
-    /// `endpoint health` is a read and this call, which in etcd needs the member's own log.
+    /// Returns whether the request lists the alarms. `etcdctl endpoint health` sends a read and this call, which in
+    /// etcd needs the member's own WAL.
     private static func listsAlarms(_ body: ClientRequest.Body) -> Bool {
         if case .alarm(let bytes) = body { (try? AlarmCommand(bytes))?.action == .get } else { false }
     }
 
-    /// Refuses a request so that etcd's Go client repeats it at another member. Only reads can be told the reason.
+    /// Refuses a request in such a way that etcd's Go client retries it at another member. Only reads can be given the
+    /// real reason.
     private static func sendAway(_ body: ClientRequest.Body, for reason: EtcdError) -> Admission {
         switch body {
-        // The leader renews it, and its client may know no other member.
+        // Renewals are still served: the leader does the work, and the client may know no other member.
         case .lease where body.isRenewal: .serve
         case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(reason)
         default: .refuse(.retryElsewhere)
@@ -104,11 +110,11 @@ public struct MemberState: Sendable, Equatable {
     }
 }
 
-/// What a request gets before its client is identified.
+/// The decision whether to serve, hold or refuse a request. It is made before the client is identified.
 package enum Admission: Sendable, Equatable {
     /// The request is authorized and carried out now.
     case serve
-    /// The request waits until the state changes, and is judged again then.
+    /// The request waits until the member's state changes, and is then checked again.
     case hold
     case refuse(EtcdError)
 }
@@ -123,7 +129,7 @@ extension MemberState.Condition {
 
         case (.stopping, _), (.removed, _): .refuse(.stopped)
 
-        // The probe waits for a read index, and so is true only once the member has caught up.
+        // The readiness probe waits for a read index, so it succeeds only once the member has caught up.
         case (.replaying, .readiness), (.founding, .readiness), (.joining, .readiness): .serve
         // The store lacks keys, and may lack the entry that has turned authentication on.
         case (.replaying, _), (.founding, _), (.joining, _): .hold
@@ -132,7 +138,7 @@ extension MemberState.Condition {
         case (.returning, .readiness), (.returning, .status): .serve
         case (.returning, _): .hold
 
-        // An operator needs these to find and replace the member.
+        // An operator needs status and administrative calls to find and replace a quarantined member.
         case (.quarantined, .status), (.quarantined, .administration): .serve
         case (.quarantined, .readiness), (.quarantined, .serializableRange), (.quarantined, .otherStaleRead),
             (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
@@ -150,7 +156,8 @@ extension MemberState.Condition {
         case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):
             .refuse(.notSupportedForLearner)
 
-        // The rights for these are checked once, here; those for data again behind a read index or in the log.
+        // These requests wait for the new store because their permissions are checked only once, on arrival. Data
+        // requests are checked again after a read index or when they are applied.
         case (.installingSnapshot, .watch), (.installingSnapshot, .backup), (.installingSnapshot, .administration):
             .hold
         case (.installingSnapshot, .readiness), (.installingSnapshot, .status),
@@ -158,7 +165,7 @@ extension MemberState.Condition {
             (.installingSnapshot, .data):
             .serve
 
-        // `SpaceAlarm` refuses a change by the space that it needs, once its client is authorized.
+        // On a full disk, `SpaceAlarm` refuses a write later, once its client is authorized, if it needs space.
         case (.diskFull, _): .serve
         }
     }

@@ -10,7 +10,7 @@ package struct RestoredMember {
     package var node: RawNode<MemoryStorage>
     package var applier: Applier
     package var confState: ConfState
-    /// The snapshot in the log that the member started from; zero when there is none.
+    /// The index of the snapshot in the WAL that the member started from, or zero if there is none.
     package var snapshotIndex: LogIndex
     /// The cluster version to assume until the members have agreed on one.
     package var assumedVersion: SemanticVersion

@@ -1,5 +1,5 @@
-/// The requests that have reached the member and may not go on yet. Each queue is named for what it waits for. Their
-/// limits are in `ClientLimits`; `Member+Admission.swift` moves the requests through them.
+/// The queues of requests that have reached the member but cannot proceed yet. Each queue is named for what it waits
+/// for. Their limits are in `ClientLimits`; `Member+Admission.swift` moves the requests through them.
 struct AdmissionQueues {
     var awaitingState: RequestsAwaitingState = RequestsAwaitingState()
     var awaitingBudget: ChangesAwaitingWindow = ChangesAwaitingWindow()

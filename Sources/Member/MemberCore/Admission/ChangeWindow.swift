@@ -1,10 +1,11 @@
 internal import MartletAdmission
 internal import Platform
 
-/// The bytes of its clients' changes that a member has between proposal and application. Whatever is in the log is
-/// ahead of every later change, so the rest waits outside of it, where clients take turns (``ChangesAwaitingWindow``).
+/// The write budget, which limits the bytes of client writes that a member has proposed but not yet applied. Callers
+/// check `isOpen` before they propose, call `begin` when they do, and `end` when the write is applied.
 ///
-/// The window has a fixed size. See docs/internals/member.md, "A flood of changes".
+/// A write in the log delays every later write, so writes beyond the budget wait outside the log, in a fair queue
+/// (``ChangesAwaitingWindow``). The budget has a fixed size. See docs/internals/member.md, "A flood of changes".
 struct ChangeWindow {
     private struct Flight {
         var bytes: Int
@@ -12,14 +13,14 @@ struct ChangeWindow {
         var since: Instant
     }
 
-    /// The work for a change besides that for its bytes, in bytes.
+    /// The fixed cost that is added to each write's size, in bytes.
     private static let overhead: Int = 512
 
     private let size: Int
-    /// Small changes have this much room beside the window, so that a flood of large ones does not keep them out.
+    /// The separate budget for small writes, so that a flood of large writes does not block them.
     private let smallCapacity: Int
     private var flights: [UInt64: Flight] = [:]
-    /// Under way within the window.
+    /// The cost of the writes in flight, without those that count against the budget for small writes.
     private(set) var bytes: Int = 0
     private var smallBytes: Int = 0
 
@@ -31,13 +32,14 @@ struct ChangeWindow {
 
     static func cost(of bytes: Int) -> Int { bytes + overhead }
 
-    /// - Parameter isAlone: a sole voter may fill its log as the three members of a cluster do together.
+    /// Returns whether the budget admits another write.
+    /// - Parameter isAlone: Whether this member is the only voter. It then gets the budget of three members.
     func isOpen(isAlone: Bool) -> Bool { bytes < (isAlone ? 3 * size : size) }
 
-    /// Whether a change of this cost need not wait for the window.
+    /// Returns whether a write of this cost fits into the budget for small writes, and so need not wait.
     func isSmall(_ cost: Int) -> Bool { cost <= smallCapacity / 8 && smallBytes + cost <= smallCapacity }
 
-    /// A change is proposed.
+    /// Charges a write to the budget when it is proposed.
     mutating func begin(_ id: UInt64, bytes count: Int, at now: Instant) {
         let cost: Int = Self.cost(of: count)
         let flight: Flight = Flight(bytes: cost, isSmall: isSmall(cost), since: now)
@@ -45,18 +47,19 @@ struct ChangeWindow {
         if flight.isSmall { smallBytes += cost } else { bytes += cost }
     }
 
-    /// A change of this member has been applied.
+    /// Releases the budget that a write holds. Does nothing if this member has no such write in flight.
     mutating func end(_ id: UInt64) {
         guard let flight = flights.removeValue(forKey: id) else { return }
         if flight.isSmall { smallBytes -= flight.bytes } else { bytes -= flight.bytes }
     }
 
-    /// Changes that have been under way for long may be lost, and must not keep out those that follow. O(under way).
+    /// Releases the writes that have been in flight for `timeout`. They may be lost, and must not block later writes.
+    /// Takes O(writes in flight).
     mutating func expire(after timeout: Duration, at now: Instant) {
         for id in flights.filter({ now - $0.value.since >= timeout }).keys { end(id) }
     }
 
-    /// The changes under way may be lost with the former leader.
+    /// Releases all writes in flight, because they may have been lost with the former leader.
     mutating func leaderChanged() {
         flights = [:]
         bytes = 0

@@ -1,8 +1,8 @@
 internal import Base
 internal import Platform
 
-/// Changes that wait for the ``ChangeWindow``. Their clients take turns by bytes (self-clocked fair queueing, Golestani
-/// 1994), and the changes of one client keep their order.
+/// The queue of writes that wait for the write budget (``ChangeWindow``). It shares the bytes fairly among clients
+/// (self-clocked fair queueing, Golestani 1994), and keeps the writes of each client in order.
 struct ChangesAwaitingWindow {
     struct Change {
         var request: ClientRequest
@@ -14,7 +14,7 @@ struct ChangesAwaitingWindow {
     }
 
     private struct Turn: Comparable, Sendable {
-        /// The bytes that each waiting client has had when this change has left.
+        /// The virtual finish time: the bytes that each waiting client will have been served when this write leaves.
         var finish: Int
         var arrival: Int
 
@@ -26,10 +26,10 @@ struct ChangesAwaitingWindow {
     private var slotOfCall: [RequestToken: Int] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
     private var clients: [ClientKey: (changes: Int, lastFinish: Int)] = [:]
-    /// The finish of the change that has left last.
+    /// The virtual finish time of the write that left the queue last.
     private var served: Int = 0
     private var arrivals: Int = 0
-    /// A lower bound of all deadlines.
+    /// No waiting write has a deadline before this time.
     private var earliestDeadline: Instant = Instant(nanoseconds: .max)
 
     var isEmpty: Bool { turns.isEmpty }
@@ -37,7 +37,7 @@ struct ChangesAwaitingWindow {
 
     func contains(_ client: ClientKey) -> Bool { !isEmpty && clients[client] != nil }
 
-    /// O(log n).
+    /// Adds a write to the queue, after the earlier writes of its client. Takes O(log n).
     mutating func append(_ change: Change, cost: Int) {
         let client: ClientKey = change.address.client
         let former: (changes: Int, lastFinish: Int) = clients[client] ?? (0, served)
@@ -51,18 +51,17 @@ struct ChangesAwaitingWindow {
         earliestDeadline = min(earliestDeadline, change.deadline)
     }
 
-    /// O(log n).
+    /// Removes and returns the write with the earliest virtual finish time. Takes O(log n).
     mutating func takeNext() -> Change? {
         guard let (slot, turn) = turns.first else { return nil }
         served = turn.finish
         return remove(slot)
     }
 
-    /// O(log n).
-    /// - Returns: whether the change was waiting.
+    /// Removes a write from the queue, and returns whether it was waiting. Takes O(log n).
     mutating func cancel(_ address: RequestToken) -> Bool { slotOfCall[address].map { remove($0) } != nil }
 
-    /// O(1) while none has expired.
+    /// Removes and returns the writes whose deadline has passed. Takes O(1) while none has expired.
     mutating func takeExpired(at now: Instant) -> [Change] {
         guard earliestDeadline <= now else { return [] }
         let due: [Int] = slots.indices.filter { slots[$0].map { $0.deadline <= now } ?? false }

@@ -7,7 +7,7 @@ internal import MartletWatch
 internal import Platform
 internal import RaftCore
 
-// Requests pass the table of `MemberState` before anything else looks at them.
+// Admission control: every request is checked against the `MemberState` before anything else handles it.
 extension Member {
     package var state: MemberState {
         var state: MemberState = .serving
@@ -26,15 +26,16 @@ extension Member {
         return state
     }
 
-    /// Takes in the requests of one event.
+    /// Admits, holds or refuses each request of one event.
     func admit(_ requests: [ClientRequest], from sink: SinkID) {
         let state: MemberState = state
         releaseHeld(in: state)
-        // Many requests are answered at once, so the queues are counted again before one is refused.
+        // Many requests are answered at once and join no queue, so the queues are recounted before a request is
+        // refused.
         var headroom: Int = 0
         for request in requests {
             if headroom <= 0 { headroom = context.configuration.maxWaitingRequests - waitingRequests }
-            // An overload must cost no lease, so renewals have as much room again.
+            // An overload must not make a lease expire, so renewals may use twice the limit.
             let reserve: Int = headroom <= 0 && request.body.isRenewal ? context.configuration.maxWaitingRequests : 0
             guard headroom + reserve > 0 || request.mayExceedLimit(in: state) else {
                 turnAway(request, context.refusal(.requests), from: sink)
@@ -45,15 +46,16 @@ extension Member {
         }
     }
 
-    /// The requests in all queues of the member, except those of maintenance, which have smaller limits.
+    /// The number of requests in all queues of the member, except maintenance requests, which have smaller limits.
     private var waitingRequests: Int {
         admission.count + context.proposals.awaitingApply.count + rounds.count + ranges.count + leases.forwardedCount
             + reconfiguration.forwardedCount + transfers.count
     }
 
+    /// Serves, queues, holds or refuses one request, according to `state`.
     /// - Parameters:
-    ///   - limit: when a request that was held before stops waiting.
-    ///   - hasTurn: whether it is a change that has waited for the window.
+    ///   - limit: The time at which the request stops waiting, if it was held before.
+    ///   - hasTurn: Whether the request is a write that has already waited for the write budget.
     private func admit(
         _ request: consuming ClientRequest, from sink: SinkID, in state: MemberState, heldUntil limit: Instant? = nil,
         hasTurn: Bool = false
@@ -77,7 +79,7 @@ extension Member {
 
     var hasReleasableRequests: Bool { !admission.awaitingState.isEmpty && admission.awaitingState.state != state }
 
-    /// Judges the held requests again if the state has changed.
+    /// Runs the held requests through admission again if the member's state has changed.
     func releaseHeld(in state: @autoclosure () -> MemberState) {
         if admission.awaitingState.isEmpty { return }
         let state: MemberState = state()
@@ -98,7 +100,8 @@ extension Member {
         for each in admission.awaitingState.takeAll() { turnAway(each.request, error, from: each.sink) }
     }
 
-    /// - Returns: nil unless the request is a change of keys or leases that has to wait for the window.
+    /// Returns the cost of a write of keys or leases that has to wait for the write budget, or nil for any other
+    /// request.
     private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
         let cost: Int
         switch request.body {
@@ -107,7 +110,8 @@ extension Member {
         case .leaseRevoke: cost = ChangeWindow.cost(of: 0)
         default: return nil
         }
-        // A client's changes keep their order: a revocation may release the lock under which the others were sent.
+        // Even a small write waits behind its client's earlier ones: it may be a lease revocation that releases the
+        // lock under which those were sent.
         return admission.writeBudget.isSmall(cost) && !isApplyBehind
             && !admission.awaitingBudget.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
     }
@@ -123,15 +127,16 @@ extension Member {
         admission.writeBudget.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
     }
 
-    /// The window forgets changes that take long, so it alone would let the unapplied entries grow.
+    /// Whether too many committed entries are unapplied. The write budget alone would not bound them, because it
+    /// releases writes that take long.
     private var isApplyBehind: Bool { context.node.committed - context.node.applied > ClientLimits.unappliedEntries }
 
-    /// Lets the changes go on that the window has room for. The member's state judges them again.
+    /// Admits the queued writes that now fit into the write budget, and checks each against the member's state again.
     func releaseChanges() {
         if admission.awaitingBudget.isEmpty { return }
         let state: MemberState = state
         releaseHeld(in: state)
-        // A member that sends clients away does so at once.
+        // A member that refuses clients empties the queue at once, without waiting for the budget.
         while isWriteBudgetOpen || !state.servesClients, let change = admission.awaitingBudget.takeNext() {
             noteWait(of: change)
             guard change.deadline > context.now else {
@@ -170,8 +175,7 @@ extension Member {
 }
 
 extension MemberContext {
-    /// Counts a refusal.
-    /// - Returns: the client's error.
+    /// Counts a refusal in the metrics, and returns the error for the client.
     func refusal(_ reason: RefusalCause) -> EtcdError {
         metrics.refusals[reason, default: 0] += 1
         return .tooManyRequests
@@ -179,7 +183,8 @@ extension MemberContext {
 }
 
 extension ClientRequest {
-    /// Whether the request joins no queue, or continues a call that was admitted.
+    /// Returns whether the request is exempt from the limit on waiting requests, because it joins no queue or continues
+    /// a call that was already admitted.
     fileprivate func mayExceedLimit(in state: MemberState) -> Bool {
         if case .hold = state.admission(of: self) { return false }
         switch body {
@@ -192,7 +197,8 @@ extension ClientRequest {
 extension ClientRequest.Body {
     var isRenewal: Bool { if case .lease(let lease) = self { lease.kind == .keepAlive } else { false } }
 
-    /// Whether it is one message of a stream. It has no deadline, and the member does not learn when its client leaves.
+    /// Whether the request is one message of a stream. Such a request has no deadline, and the member does not learn
+    /// when its client disconnects.
     fileprivate var isPartOfStream: Bool {
         switch self {
         case .watch: true

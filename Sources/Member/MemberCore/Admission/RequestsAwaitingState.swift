@@ -7,16 +7,16 @@ struct RequestsAwaitingState {
     struct Held {
         var request: ClientRequest
         var sink: SinkID
-        /// nil: until its client cancels it.
+        /// The time at which the request stops waiting, or nil if it waits until its client cancels it.
         var until: Instant?
 
         var address: RequestToken { RequestToken(sink: sink, callID: request.callID, client: request.client) }
     }
 
     private var held: [Held] = []
-    /// Collected, so that the end of a connection with many calls costs one pass.
+    /// The cancelled calls. They are removed in a batch, so closing a connection with many calls costs one pass.
     private var cancelled: Set<RequestToken> = []
-    /// The state that holds them.
+    /// The member's state at the time the requests were held.
     private(set) var state: MemberState = .serving
 
     var isEmpty: Bool { held.isEmpty }
@@ -42,7 +42,7 @@ struct RequestsAwaitingState {
                 ended.append((each, each.request.deadline == nil ? .timeout : .deadlineExceeded))
                 return true
             }
-            // The requests of watches have no call ID of their own.
+            // Watch requests have no call ID of their own, so a cancellation never refers to one.
             if case .watch = each.request.body { return false }
             guard !cancelled.isEmpty, cancelled.contains(each.address) else { return false }
             ended.append((each, .canceled))

@@ -4,12 +4,12 @@ struct RequestsAwaitingTokens {
     struct Waiting {
         var request: ClientRequest
         var sink: SinkID
-        /// The entry that created the token.
+        /// The index of the entry that created the token.
         var index: UInt64
     }
 
     private var waiting: [Waiting] = []
-    /// A lower bound of their entries.
+    /// No waiting request needs a log index below this one.
     private var earliestIndex: UInt64 = .max
 
     var count: Int { waiting.count }

@@ -6,20 +6,20 @@ struct PeerRecords {
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.
     private var versions: [MemberID: String] = [:]
-    /// Those whose last probe was answered by a Martlet, which reports the version of etcd's API.
+    /// The peers that run Martlet, according to their last probe. Their version alone does not tell them from etcd.
     private var martlets: Set<MemberID> = []
-    /// The versions for which a warning has been logged.
+    /// For each peer, the version about which a warning has already been logged.
     private var warned: [MemberID: String] = [:]
-    /// A request for versions is under way.
+    /// Whether a request for the peers' versions is in flight.
     var isAskingVersions = false
-    /// When versions are requested again.
+    /// The time at which the peers' versions are requested again.
     var nextVersionRound: Instant
 
     init(startedAt: Instant) { nextVersionRound = startedAt }
 
     mutating func setActivity(of id: MemberID, since: Instant?) { activeSince[id] = since }
 
-    /// Since when a peer has been reachable without a failure; nil while it is not.
+    /// Returns since when a peer has been reachable without a failure, or nil while it is unreachable.
     func activity(of id: MemberID) -> Instant? { activeSince[id] }
 
     mutating func take(_ answers: [PeerVersions]) {
@@ -27,7 +27,7 @@ struct PeerRecords {
         for answer in answers { versions[answer.member] = answer.server }
     }
 
-    /// nil if the member has not responded yet, or did not respond to the last request.
+    /// Returns a peer's server version, or nil if it has not responded yet or did not respond to the last request.
     func version(of id: MemberID) -> String? { versions[id] }
 
     func isMartlet(_ id: MemberID) -> Bool { martlets.contains(id) }
@@ -36,8 +36,7 @@ struct PeerRecords {
         if isMartlet { martlets.insert(id) } else { martlets.remove(id) }
     }
 
-    /// Records a warning about a member's version.
-    /// - Returns: false if it has been logged already.
+    /// Records a warning about a member's version, and returns false if that warning has been logged before.
     mutating func warn(about version: String, of id: MemberID) -> Bool {
         assert(versions[id] == version, "member \(id) does not run version \(version)")
         if warned[id] == version { return false }
@@ -55,7 +54,7 @@ struct PeerRecords {
 
 /// Measures the intervals between heartbeats: a leader that sends them late is overloaded, or its disk is slow.
 struct HeartbeatContention {
-    /// The longest time between two heartbeats to one peer.
+    /// The longest acceptable time between two heartbeats to one peer.
     let limit: Duration
     private var last: [MemberID: Instant] = [:]
 
@@ -64,8 +63,7 @@ struct HeartbeatContention {
         self.limit = limit
     }
 
-    /// A heartbeat is sent to `peer`.
-    /// - Returns: its delay beyond the limit; nil when it is in time.
+    /// Records a heartbeat to `peer`, and returns by how much it exceeds the limit, or nil if it is on time.
     mutating func observe(_ peer: MemberID, at now: Instant) -> Duration? {
         assert(last[peer].map { $0 <= now } ?? true, "a heartbeat is sent before the last one")
         defer { last[peer] = now }
@@ -73,6 +71,6 @@ struct HeartbeatContention {
         return now - before - limit
     }
 
-    /// Leadership has changed: the next heartbeats are the first.
+    /// Forgets the earlier heartbeats, because leadership has changed.
     mutating func reset() { last.removeAll() }
 }

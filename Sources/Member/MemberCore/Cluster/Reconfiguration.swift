@@ -7,35 +7,37 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Changes of the membership: checked and proposed for a client, applied, and answered with the new list of members.
+/// Handles membership changes: checks and proposes them for a client, applies them, and answers with the new member
+/// list.
 ///
-/// A change waits while no leader is known, until its client's deadline.
+/// While no leader is known, a change waits until its client's deadline.
 struct Reconfiguration {
     /// How long members must have been connected to count as healthy.
     private static let healthInterval: Duration = .seconds(5)
-    /// A learner may be promoted when it has this part of the leader's log.
+    /// A learner may be promoted when it has this fraction of the leader's log.
     private static let readyFraction = 0.9
 
-    /// Changes that are not proposed yet, in the order of their arrival. Their IDs are pending proposals.
+    /// The changes that are not proposed yet, in arrival order. Their IDs are already registered as pending proposals.
     private var waiting: [ConfChange] = []
-    /// The change that was taken from `waiting` last. Raft drops a change that is proposed before it is applied.
+    /// The ID of the change that was last taken from `waiting`. Raft drops any further change until this one is
+    /// applied.
     private var proposed: UInt64?
-    /// Promotions to forward to the leader; their numbers are those of `forwarded`.
+    /// The promotions to forward to the leader, as keys of `forwarded`.
     private var promotions: [UInt64] = []
-    /// Promotions that have not reached a leader. As in etcd they are forwarded again, with the next tick.
+    /// The promotions that did not reach a leader. As in etcd they are forwarded again, at the next tick.
     private var failedPromotions: [UInt64] = []
-    /// Clients whose promotions the leader decides on, by number.
+    /// The clients that wait for the leader's decision on a promotion, by the promotion's number.
     private var forwarded: [UInt64: (address: RequestToken, deadline: Instant, learner: MemberID, token: String?)] = [:]
-    /// This member is no longer part of the cluster.
+    /// Whether this member has been removed from the cluster.
     private(set) var isRemoved = false
 
-    /// Clients that wait outside of the pending proposals.
+    /// The number of clients that wait for a forwarded promotion. They are not among the pending proposals.
     var forwardedCount: Int { forwarded.count }
 
     // MARK: 1. Requests
 
-    /// Checks and proposes a change for a client.
-    /// - Throws: what the client gets at once.
+    /// Checks and proposes a membership change for a client.
+    /// - Throws: The error for the client if the change is refused at once.
     mutating func accept(
         _ body: ClientRequest.Body, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
@@ -83,13 +85,13 @@ struct Reconfiguration {
         try propose(change, .added(id), address, deadline, context)
     }
 
-    /// Only the leader tracks the learner's progress.
+    /// Queues a promotion for forwarding to the leader, because only the leader tracks the learner's progress.
     private mutating func forwardPromotion(
         of id: MemberID, token: String?, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) {
         let number = context.ids.next()
         assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
-        // Only a token that this member has verified goes into a header.
+        // The token is forwarded in a header only if this member has verified it, that is, with authentication on.
         forwarded[number] = (address, deadline, id, context.applier.auth.isEnabled ? token : nil)
         promotions.append(number)
     }
@@ -136,7 +138,8 @@ struct Reconfiguration {
                 ["local-member-id": "\(context.localID)"])
             throw .notEnoughStartedMembers
         }
-        // A learner changes no quorum, and may be meant to replace a member with a sick disk.
+        // For a new learner, voters that are down still count: it changes no quorum, and may be meant to replace a
+        // member with a degraded disk.
         let counted = isLearner ? voters : voters.filter { !isDown($0.id, context) }
         guard voters.count > 1, healthyCount(counted, context) < RaftCluster.quorum(of: voters.count + 1) else {
             return
@@ -172,13 +175,13 @@ struct Reconfiguration {
         throw .unhealthy
     }
 
-    /// Whether a voter stores no entries, although it may be connected.
+    /// Returns whether a voter is unable to store entries, although it may be connected.
     private func isDown(_ id: MemberID, _ context: MemberContext) -> Bool {
         id == context.localID
             ? context.health.own.isDown : context.health.isDown(id, among: context.node.configuration.voters.ids)
     }
 
-    /// How many of these have been connected for the health interval; this member counts as connected.
+    /// Returns how many of `members` have been connected for the health interval. This member always counts.
     private func healthyCount(_ members: [ClusterMember], _ context: MemberContext) -> Int {
         members.count { member in
             member.id == context.localID
@@ -199,8 +202,9 @@ struct Reconfiguration {
             change.id, .membership(address, answer), since: context.now, deadline: deadline)
     }
 
-    /// - Returns: false if raft can take the change only later.
-    /// - Throws: what the client gets if raft will never take it.
+    /// Hands a membership change to raft.
+    /// - Returns: False if raft can accept the change only later.
+    /// - Throws: The error for the client if raft will never accept the change.
     private func submit(_ change: ConfChange, _ context: MemberContext) throws(EtcdError) -> Bool {
         do throws(ProposalError) {
             try context.node.propose(change)
@@ -213,7 +217,7 @@ struct Reconfiguration {
         }
     }
 
-    /// Proposes what has waited for a leader. Called once in each iteration.
+    /// Proposes the changes and promotions that have waited for a leader. The member calls this once per iteration.
     mutating func submitWaiting(_ context: MemberContext) {
         guard context.hasLeader else { return }
         submitPromotions(context)
@@ -267,7 +271,7 @@ struct Reconfiguration {
     /// The IDs of the changes that are not proposed yet.
     var waitingIDs: [UInt64] { waiting.map(\.id) }
 
-    /// Ends what has expired. O(waiting).
+    /// Drops the expired changes, refuses the expired promotions, and queues failed ones for a retry. Takes O(waiting).
     mutating func expire(_ context: MemberContext) {
         waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
         defer { promotions += exchange(&failedPromotions, with: []).filter { forwarded[$0] != nil } }
@@ -300,9 +304,9 @@ struct Reconfiguration {
 
     // MARK: 4. Applied changes
 
-    /// Applies a committed change: to the membership first, then to raft. An invalid one reaches raft as a change of no
-    /// member. One that the backend holds already is part of the configuration that raft started with.
-    /// - Returns: the change that was made, if any: the network and other parts follow it.
+    /// Applies a committed membership change, first to the membership and then to raft. An invalid change reaches raft
+    /// without a member ID. A change that the backend already holds is skipped, because raft started with it.
+    /// - Returns: The change that was made, if any, so that the network and the other parts can follow it.
     mutating func apply(_ entry: Entry, _ context: MemberContext) throws(MemberError) -> MembershipChange? {
         let applier = context.applier
         guard entry.index > applier.backend.consistentIndex else { return nil }
@@ -348,8 +352,8 @@ struct Reconfiguration {
         return made
     }
 
-    /// Applies an entry once more, to a store that was replaced. Raft has its effects already; what was refused then is
-    /// refused again.
+    /// Applies a membership change again, to a store that has been replaced. Raft already has the change, and a change
+    /// that was refused the first time is refused again.
     static func reapply(_ entry: Entry, _ context: MemberContext) {
         precondition(entry.index <= context.node.applied, "raft has not applied the change of entry \(entry.index)")
         let applier = context.applier
@@ -394,7 +398,7 @@ struct Reconfiguration {
         }
     }
 
-    /// This member has been removed: by an applied change, a snapshot, or as a peer reports.
+    /// Records that this member has been removed, as shown by an applied change, a snapshot or a peer's report.
     mutating func leave(_ context: MemberContext) {
         guard !isRemoved else { return }
         isRemoved = true
@@ -421,7 +425,7 @@ struct Reconfiguration {
         respond(answer, to: address, context)
     }
 
-    /// The leader has decided on a forwarded promotion.
+    /// Handles the leader's decision on a forwarded promotion.
     mutating func forwardedAnswer(_ number: UInt64, _ error: EtcdError?, _ context: MemberContext) {
         assert(!promotions.contains(number), "promotion \(number) has not been forwarded yet")
         if let error, error == .timeout || error == .notLeader || error.code == .unknown {
@@ -480,7 +484,7 @@ extension ClusterMember {
 }
 
 extension MembershipError {
-    /// What a client gets.
+    /// The error that a client gets for this refusal.
     var clientError: EtcdError {
         switch self {
         case .idRemoved, .idNotFound: .memberNotFound

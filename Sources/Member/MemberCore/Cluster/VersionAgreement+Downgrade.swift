@@ -4,10 +4,10 @@ internal import MartletEtcdProto
 internal import MartletMembership
 internal import Platform
 
-// The downgrade to the minor version below: requested by an operator, begun and ended through the log, carried out by
-// the leader (docs/internals/compatibility.md).
+// A downgrade lowers the cluster version by one minor version. An operator requests it, log entries begin and end it,
+// and the leader carries it out (docs/internals/compatibility.md).
 extension VersionAgreement {
-    /// The oldest version that a downgrade can lead to: older programs end at its entries in the log.
+    /// The oldest possible target of a downgrade. Older binaries exit when they find a downgrade's entries in the log.
     private static let oldestTarget = SemanticVersion(major: 3, minor: 5)
 
     private enum DowngradeAction {
@@ -16,7 +16,7 @@ extension VersionAgreement {
         static let cancel: UInt64 = 2
     }
 
-    /// Checks a `DowngradeRequest` by itself. Whether it fits the cluster is checked in `downgrade`, once a read index
+    /// Checks the form of a `DowngradeRequest`. `downgrade` checks later whether it fits the cluster, once a read index
     /// has confirmed this member's state.
     static func checkDowngrade(_ message: [UInt8], _ context: MemberContext) throws(EtcdError) {
         let (action, version) = try decodeDowngrade(message, context)
@@ -40,11 +40,11 @@ extension VersionAgreement {
         }
     }
 
-    /// The read index that the request waited for has been applied.
+    /// Validates, begins or cancels a downgrade, once the read index that the request waited for has been applied.
     func downgrade(
         _ message: [UInt8], to address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
-        // A request that has waited for its client's rights was not checked on arrival.
+        // Check the form again: a request that had to wait for its client's permissions was not checked on arrival.
         try Self.checkDowngrade(message, context)
         let (action, text) = try Self.decodeDowngrade(message, context)
         let isInProgress = context.applier.cluster.downgrade.isEnabled
@@ -83,8 +83,8 @@ extension VersionAgreement {
 
     // MARK: The leader's part
 
-    /// The version to which the leader lowers the cluster version for a downgrade; nil while there is nothing to do: no
-    /// downgrade is under way, the version is reached, or a member is too old or has not responded.
+    /// Returns the version to which the leader should lower the cluster version now. It is nil if no downgrade is in
+    /// progress, the target is reached, or a member is too old or has not responded.
     func downgradeStep(_ context: MemberContext) -> SemanticVersion? {
         let cluster = context.applier.cluster
         guard let target = cluster.downgrade.target, target >= Self.oldestTarget,
@@ -96,7 +96,7 @@ extension VersionAgreement {
         return target
     }
 
-    /// Ends the downgrade when all members run the program that it leads to.
+    /// Proposes the end of the downgrade once all members run the target version.
     mutating func checkDowngrade(_ context: MemberContext) {
         guard let interval = context.configuration.downgradeCheckInterval, context.node.isLeader,
             context.now >= nextDowngradeCheck

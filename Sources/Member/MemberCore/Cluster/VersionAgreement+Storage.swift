@@ -12,15 +12,15 @@ extension VersionAgreement {
     private static let storageCheckInterval: Duration = .seconds(4)
     /// The first schema that records its own version.
     private static let firstNamedSchema = SemanticVersion(major: 3, minor: 6)
-    /// The oldest schema that needs a change.
+    /// The oldest cluster version for which the storage version is updated.
     private static let oldestSchema = SemanticVersion(major: 3, minor: 5)
 
-    /// Writes the cluster version into the backend, if it is another. From 3.5 to 3.7 only the field itself changes,
-    /// and 3.5 has none.
+    /// Writes the cluster version into the backend as its storage version, if the two differ. From 3.5 to 3.7 the
+    /// schemas differ only in that field, which 3.5 lacks.
     ///
-    /// On the way down a snapshot comes first: the older program replays the log from the last snapshot on, and ends
-    /// when it finds that the cluster version was once above its own. Until then the field keeps it from starting.
-    /// - Parameter snapshotIndex: of the last durable snapshot.
+    /// In a downgrade a snapshot must come first: the older binary replays the log from the last snapshot, and exits if
+    /// the cluster version there was ever above its own. Until the snapshot exists, the field keeps it from starting.
+    /// - Parameter snapshotIndex: The index of the last durable snapshot.
     mutating func updateStorageVersion(snapshotIndex: LogIndex, _ context: MemberContext) {
         assert(snapshotIndex <= context.node.applied, "the snapshot at \(snapshotIndex) holds entries to be applied")
         assert(
@@ -44,7 +44,7 @@ extension VersionAgreement {
             _ = context.clientError(.backend(error))
             return
         }
-        // After a start in the middle of a downgrade only the field shows it.
+        // After a restart in the middle of a downgrade, only the stored version shows that the version was lowered.
         if loweringSince == nil, Self.isAbove(version, stored) { loweringSince = context.node.applied }
         if snapshotIndex < loweringSince ?? .zero { return }
         loweringSince = nil
@@ -62,8 +62,8 @@ extension VersionAgreement {
         }
     }
 
-    /// An entry has lowered the cluster version. From the commit with its effect on, the field holds the former
-    /// version, whether it was written before or not: after a start in the middle nothing else shows it.
+    /// Records that an entry has lowered the cluster version. The former version is written as the storage version in
+    /// the same commit, even if it was never written before, because nothing else shows the downgrade after a restart.
     mutating func lowered(from former: SemanticVersion, at index: LogIndex, _ context: MemberContext) {
         assert(context.applier.cluster.version.map { $0 < former } ?? false, "entry \(index) lowered no version")
         loweringSince = index
@@ -72,7 +72,7 @@ extension VersionAgreement {
         context.applier.backend.put(MetaKey.storageVersion, Array("\(former.majorMinor)".utf8), in: .meta)
     }
 
-    /// An own snapshot has been saved: the storage version may follow now.
+    /// Schedules a check of the storage version, which a downgrade may lower now that a snapshot has been saved.
     mutating func snapshotSaved(_ context: MemberContext) {
         if loweringSince != nil { nextStorageCheck = context.now }
     }
@@ -84,8 +84,9 @@ extension VersionAgreement {
         return former.majorMinor > version
     }
 
-    /// etcd 3.7 replays the log from the last snapshot on, and panics at an entry of the v2 API. A snapshot drops v2
-    /// keys, though, so none is taken early while there are some and the cluster can still go back to them.
+    /// Notes which v2 entry a snapshot has to cover. etcd 3.7 replays the log from the last snapshot, and panics at an
+    /// entry of the v2 API. A snapshot drops v2 keys, though, so none is taken early while the cluster has such keys
+    /// and can still go back to them.
     private mutating func noteV2Entries(_ context: MemberContext) {
         let isKept: Bool = context.configuration.refusalOfV2Keys(at: context.applier.cluster.version) != nil
         v2Entry = context.applier.v2.hasKeys && isKept ? .zero : context.applier.v2.lastEntry
@@ -95,6 +96,6 @@ extension VersionAgreement {
             ["remedy": "to keep them, go back to etcd now, and copy them to v3"])
     }
 
-    /// Whether the log behind the last snapshot has an entry that would stop an etcd which may take over.
+    /// Returns whether the log after the last snapshot has an entry that would stop an etcd that takes over this data.
     func needsSnapshot(after snapshotIndex: LogIndex) -> Bool { snapshotIndex < max(loweringSince ?? .zero, v2Entry) }
 }

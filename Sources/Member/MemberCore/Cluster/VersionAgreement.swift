@@ -5,28 +5,30 @@ internal import MartletEtcdProto
 internal import MartletMembership
 internal import Platform
 
-/// What this member publishes of itself, and the cluster version: the minor version that all members speak.
+/// Publishes this member's name and client URLs, and negotiates the cluster version: the minor version that all members
+/// support. The member calls `update` in each iteration.
 struct VersionAgreement {
     /// How often the leader requests the versions of all members.
     private static let roundInterval: Duration = .seconds(4)
-    /// The first release that takes attributes and the cluster version without the v2 API.
+    /// The first release of etcd that accepts member attributes and the cluster version without the v2 API.
     private static let firstWithoutV2: SemanticVersion = SemanticVersion(major: 3, minor: 5)
 
     /// The cluster version to assume until the members have agreed on one.
     private let assumed: SemanticVersion
-    /// The publication has been proposed.
+    /// Whether this member's attributes have been proposed.
     private var hasPublished = false
-    /// The cluster has this member's name and client URLs since this start.
+    /// Whether the cluster has applied this member's name and client URLs since this start.
     private(set) var isPublished = false
-    /// Clients may be served, and the driver has not been notified yet.
+    /// Whether the member has become ready for clients and the driver has not been notified yet.
     private var becameReady = false
     private var isSettingVersion = false
 
     var isEndingDowngrade = false
     var nextDowngradeCheck: Instant
-    /// The entry by which the cluster version was lowered, or a later one: see `VersionAgreement+Storage.swift`.
+    /// The index of the entry that lowered the cluster version, or of a later one; see
+    /// `VersionAgreement+Storage.swift`.
     var loweringSince: LogIndex?
-    /// An entry of the v2 API that a snapshot has to cover.
+    /// The index of a v2 API entry that a snapshot has to cover, or zero if there is none.
     var v2Entry: LogIndex = .zero
     var hasWarnedOfV2Keys: Bool = false
     var nextStorageCheck: Instant
@@ -40,7 +42,8 @@ struct VersionAgreement {
     /// Requests versions, publishes, and decides on the cluster version, each when it is due.
     mutating func update(_ context: MemberContext) {
         publish(context)
-        // Before the next round, which begins at once if a member that hangs has prolonged the last one.
+        // Decide before requesting versions again: the next round begins at once if a hanging member has prolonged the
+        // last one.
         if needsDecision(context) { decide(context) }
         requestVersions(context)
         checkDowngrade(context)
@@ -49,7 +52,7 @@ struct VersionAgreement {
     // MARK: Versions of the members
 
     private func requestVersions(_ context: MemberContext) {
-        // Each member needs them to choose the form of its tokens.
+        // With authentication on, every member needs the peers' versions to choose the form of its tokens.
         let isNeeded = context.node.isLeader || context.applier.auth.isEnabled
         guard isNeeded, context.applier.cluster.members.contains(where: { $0.id != context.localID }),
             !context.peers.isAskingVersions, context.now >= context.peers.nextVersionRound
@@ -59,7 +62,7 @@ struct VersionAgreement {
         context.outgoing.asksVersions = true
     }
 
-    /// The members' responses to a request for their versions.
+    /// Records the members' responses to a request for their versions.
     func received(_ versions: [PeerVersions], _ context: MemberContext) {
         assert(context.peers.isAskingVersions, "versions that were not requested, or came twice")
         context.peers.isAskingVersions = false
@@ -68,7 +71,7 @@ struct VersionAgreement {
         warnOfDifferences(context)
     }
 
-    /// Logs once for each version of a member how it may apply transactions differently.
+    /// Warns, once per member and version, if that version of etcd may apply transactions differently.
     private func warnOfDifferences(_ context: MemberContext) {
         for member in context.applier.cluster.members where member.id != context.localID {
             guard let text = context.peers.version(of: member.id), let version = try? SemanticVersion(parsing: text)
@@ -99,8 +102,9 @@ struct VersionAgreement {
         }
     }
 
-    /// etcd 3.4 exits at an entry without the request of the v2 API, and etcd 3.7 at one that has only that. Each
-    /// ignores the other's field, so the entry has both while the cluster version admits a member of 3.4.
+    /// Proposes this member's attributes or the cluster version. etcd 3.4 exits at an entry without a v2 request, and
+    /// etcd 3.7 exits at one with only a v2 request. Each ignores the other's field, so the entry has both forms while
+    /// the cluster version allows a 3.4 member.
     private func propose(
         _ proposal: RequestsAwaitingApply.OwnProposal, _ kind: ProposalKind, _ message: [UInt8],
         _ context: MemberContext, v2: (_ requestID: UInt64) -> [UInt8]
@@ -114,7 +118,7 @@ struct VersionAgreement {
     /// Whether the member has been published since the last call.
     mutating func takeBecameReady() -> Bool { exchange(&becameReady, with: false) }
 
-    /// An own proposal has been applied.
+    /// Handles one of the member's own proposals after it has been applied.
     mutating func applied(_ proposal: RequestsAwaitingApply.OwnProposal, _ context: MemberContext) {
         switch proposal {
         case .publish:
@@ -144,7 +148,7 @@ struct VersionAgreement {
         }
     }
 
-    /// An own proposal has expired: it is proposed again when it is due.
+    /// Handles the expiry of one of the member's own proposals, so that it is proposed again when it is due.
     mutating func expired(_ proposal: RequestsAwaitingApply.OwnProposal) {
         switch proposal {
         case .publish:
@@ -162,8 +166,8 @@ struct VersionAgreement {
 
     // MARK: Cluster version
 
-    /// Whether the leader has to set the cluster version. One that has been agreed on is raised only when the operator
-    /// demands it, because the older programs cannot take over then: docs/operating/migrate.md.
+    /// Returns whether the leader has to set the cluster version. An agreed version is raised only at the operator's
+    /// request, because older binaries cannot take over afterwards (docs/operating/migrate.md).
     private func needsDecision(_ context: MemberContext) -> Bool {
         guard context.node.isLeader, !isSettingVersion, context.applier.cluster.local != nil else { return false }
         guard let current = context.applier.cluster.version, current > ServerVersion.undecided else { return true }
@@ -174,7 +178,8 @@ struct VersionAgreement {
     private mutating func decide(_ context: MemberContext) {
         let current = context.applier.cluster.version
         let step = downgradeStep(context)
-        // The entries of a former leader may hold a version, and a member that is being asked may yet respond.
+        // Fall back to the undecided version only as a last resort: a former leader's entries may hold a version, and a
+        // member that is being asked may still respond.
         let lacksVersion = current == nil && context.hasAppliedOwnTerm && !context.peers.isAskingVersions
         guard let version = step ?? commonVersion(context) ?? (lacksVersion ? ServerVersion.undecided : nil),
             step != nil || current.map({ $0 < version }) ?? true
@@ -194,8 +199,8 @@ struct VersionAgreement {
         }
     }
 
-    /// The oldest version among all members, and at most that of the data directory unless it may be raised; nil while
-    /// the version of a member is unknown.
+    /// Returns the oldest version among all members, or nil while the version of a member is unknown. The result is at
+    /// most the data directory's version, unless the operator allows raising it.
     private func commonVersion(_ context: MemberContext) -> SemanticVersion? {
         var oldest = context.configuration.raisesClusterVersion ? ServerVersion.etcd.majorMinor : assumed
         for member in context.applier.cluster.members where member.id != context.localID {

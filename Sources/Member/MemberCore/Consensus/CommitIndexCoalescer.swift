@@ -2,15 +2,15 @@ package import Base
 package import Platform
 package import RaftCore
 
-/// Delays a leader's append messages that contain only a new commit index, because the next entries carry it, too. Each
-/// such message wakes a follower, costs it an iteration, and wakes the leader with the response; with one put at a time
-/// they were half of all messages between members.
+/// Delays a leader's append messages that contain only a new commit index, because the next entries carry that index
+/// too. Each such message wakes a follower, costs it an iteration, and wakes the leader with the response. With one put
+/// at a time, they make up half of all messages between members.
 ///
-/// The effect is that of a slow network, so it changes only timing: a follower applies entries, and notifies its
-/// watchers, at most `limit` later. A follower whose clients wait for the commit index gets it at once. So do all while
-/// entries seldom follow within the limit, because the timer then costs more wake-ups than it saves.
+/// The effect is that of a slow network, so only timing changes: a follower applies entries, and notifies its watchers,
+/// at most `limit` later. A follower whose clients wait for the commit index gets it at once. All followers get it at
+/// once while entries seldom follow within the limit, because the timer then costs more wake-ups than it saves.
 ///
-/// Invariant: at most one message to each peer is held, and none that a later message to it has superseded. See
+/// Invariant: at most one message to each peer is held, and never one that a later message has superseded. See
 /// docs/internals/consensus.md.
 package struct CommitIndexCoalescer {
     /// The maximum delay of a commit index.
@@ -20,16 +20,17 @@ package struct CommitIndexCoalescer {
 
     private var held: [Message] = []
     private var eagerPeers: [(id: MemberID, last: Instant)] = []
-    /// 0 to 3: raised by entries that follow a commit index within the limit, lowered by those that come later.
+    /// A counter from 0 to 3 that predicts whether delaying pays off. It rises when entries follow a commit index
+    /// within the limit, and falls when they come later.
     private var density: Int = 3
-    /// The first commit index since the last entries.
+    /// The time of the first commit-only message since entries were last sent.
     private var firstCommit: Instant?
-    /// When the held messages must be sent; nil when there are none.
+    /// The time at which the held messages must be sent, or nil if none is held.
     package private(set) var due: Instant?
 
     package init() {}
 
-    /// A peer has sent a request that its clients wait for: a proposal or a read index.
+    /// Records that a peer has sent a proposal or a read index request, so its clients wait for the commit index.
     package mutating func asked(_ peer: MemberID, at now: Instant) {
         if let index = eagerPeers.firstIndex(where: { $0.id == peer }) {
             eagerPeers[index].last = now
@@ -38,8 +39,7 @@ package struct CommitIndexCoalescer {
         }
     }
 
-    /// Removes from `messages`, those of one iteration for all peers, the ones to hold, and adds the held ones that are
-    /// due.
+    /// Filters one iteration's outgoing messages: removes those to hold back, and adds the held ones that are due.
     package mutating func filter(_ messages: inout [Message], at now: Instant) {
         if messages.isEmpty && held.isEmpty { return }
         eagerPeers.removeAll { now - $0.last >= Self.eagerness }
@@ -75,7 +75,7 @@ package struct CommitIndexCoalescer {
         checkInvariants()
     }
 
-    /// The member is not the leader any longer: the held messages are void.
+    /// Discards the held messages, because the member is no longer the leader.
     package mutating func reset() {
         held = []
         eagerPeers = []

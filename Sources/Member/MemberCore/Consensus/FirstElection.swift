@@ -1,23 +1,23 @@
 internal import Base
 internal import Platform
 
-/// When a voter campaigns after its start, if no leader contacts it before.
+/// Decides when a voter campaigns after its start, unless a leader contacts it first.
 ///
 /// A single voter campaigns at once. Otherwise each voter waits until it reaches a quorum, and then for a time that
 /// grows with its position in the order of the IDs, to avoid split votes. See docs/internals/consensus.md.
 struct FirstElection {
-    /// Ticks between two voters' campaigns.
+    /// The number of ticks between the campaigns of two consecutive voters.
     private static let spacing = 2
 
-    /// There has been a leader, or this voter has campaigned.
+    /// Whether the first election is over for this voter, because there has been a leader or it has campaigned.
     var isOver = false
     private var quorumSince: Instant?
 
+    /// Returns true, once, when the voter should campaign.
     /// - Parameters:
-    ///   - voters: ascending.
-    ///   - tick: the interval of heartbeats.
-    ///   - isReached: whether another member is connected.
-    /// - Returns: true once, when the voter is to campaign.
+    ///   - voters: The IDs of all voters, in ascending order.
+    ///   - tick: The heartbeat interval.
+    ///   - isReached: Returns whether another member is connected.
     mutating func isDue(
         _ localID: MemberID, among voters: [MemberID], at now: Instant, tick: Duration,
         isReached: (MemberID) -> Bool

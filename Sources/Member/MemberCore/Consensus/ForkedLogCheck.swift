@@ -1,12 +1,13 @@
 internal import Base
 internal import RaftCore
 
-/// Notices a leader whose log contradicts an entry that this member has committed. A majority has then lost
-/// acknowledged writes. Raft only rejects the append, so the member that still has them would look like the sick one.
+/// Detects a leader whose log contradicts an entry that this member has committed, which means that a majority has lost
+/// acknowledged writes. Raft only rejects the append, so without a report the one member that still has those writes
+/// would look like the faulty one.
 struct ForkedLogCheck {
     private var reportedTerm: Term = .zero
 
-    /// Logs it once for each leader.
+    /// Logs an error, once per term, if the leader's append contradicts a committed entry.
     mutating func appendReceived(_ append: Message, _ context: MemberContext) {
         guard append.term == context.node.term, append.term > reportedTerm, append.index <= context.node.committed,
             let own = try? context.node.term(at: append.index), own != append.logTerm

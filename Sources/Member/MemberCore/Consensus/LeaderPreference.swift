@@ -4,42 +4,45 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// `--leader-priority`: the voter to which a leader hands over, and when: docs/operating/cluster.md.
+/// Implements `--leader-priority`: decides to which voter a leader transfers leadership, and when. See
+/// docs/operating/cluster.md.
 ///
-/// Transfers only go upwards, so fewer than there are voters follow any other change of the leader. That also bounds
-/// them if leaders crash, and so forget their attempts.
+/// Transfers go only to higher priorities, so any other change of leader is followed by fewer transfers than there are
+/// voters. That also bounds the transfers if leaders crash and so forget their attempts.
 struct LeaderPreference {
     /// What the leader has seen of another voter in its term.
     private struct Voter {
         var id: MemberID
-        /// The leader's last entry when it began to watch; the lag of a voter that lacks it is not known yet.
+        /// The leader's last index when it began to observe the voter. The lag is unknown until the voter has that
+        /// entry.
         var start: LogIndex
         var lag: IndexWait = IndexWait()
         var report: HealthReport = HealthReport()
-        /// Since when it has been connected, caught up and healthy; nil if it is not. Slow ticks move that on.
+        /// The time since which the voter has been fit (connected, caught up and healthy), or nil if it is not. Each
+        /// slow tick moves this time forward.
         var fitSince: Instant?
-        /// Its lag and its delay are short enough for a transfer now.
+        /// Whether the voter's lag and delay are short enough for a transfer now.
         var isQuick: Bool = false
     }
 
-    /// The longest lag of a target, in election timeouts. It has to catch up and be elected before raft gives up the
-    /// transfer: what the leader appends after that is lost if the target still wins.
+    /// The maximum replication lag of a transfer's target, in election timeouts. The target has to catch up and be
+    /// elected before raft abandons the transfer: what the leader appends after that is lost if the target still wins.
     private static let longestLag: Double = 0.45
-    /// The longest sync or wait for the processor of a target, in election timeouts.
+    /// The maximum time that a transfer's target may take for a sync or wait for the CPU, in election timeouts.
     private static let longestDelay: Double = 0.25
 
-    /// A tick in which a voter is not quick adds so many to its wait. A link that loses a packet now and then only
-    /// delays the transfer; a voter that is slow in every fifth tick never gets it.
+    /// The number of ticks that each slow tick adds to a voter's wait. An occasional lost packet thus only delays the
+    /// transfer, but a voter that is slow in every fifth tick never gets it.
     private static let slowTickCost: Int = 5
 
-    /// Ascending by ID. Empty except on a leader that knows of a priority other than 0.
+    /// The other voters, ascending by ID. The list is empty except on a leader that knows of a priority other than 0.
     private var voters: [Voter] = []
     private var term: Term = .zero
-    /// This process's transfers to each member, in all its terms. A transfer that succeeds counts, too: its target may
-    /// crash soon after.
+    /// The transfers that this process has made to each member, across all terms. Successful transfers count too,
+    /// because the target may crash soon afterwards.
     private var attempts: [MemberID: (count: Int, last: Instant)] = [:]
 
-    /// Once a tick, on every member.
+    /// Updates which voters are fit to lead. Every member calls this once a tick.
     mutating func observe(_ context: MemberContext) {
         forgetAttempts(context)
         guard context.node.isLeader, context.health.hasPriorities else { return voters = [] }
@@ -47,7 +50,8 @@ struct LeaderPreference {
         let timeout = context.configuration.electionTimeout
         let known: [Voter] = exchange(&term, with: context.node.term) == context.node.term ? voters : []
         let others: [MemberID] = status.configuration.voters.ids.filter { $0 != context.localID }
-        // etcd does not tell which members it reaches, but the other end of a cut link may.
+        // An etcd member does not report which peers it cannot reach, but the other end of a cut link may, so the worst
+        // report stands in for it.
         let mostUnreached = context.health.reports(of: others).map(\.report.unreachedPeers).max() ?? 0
         voters = others.map { id in
             var voter: Voter = known.first { $0.id == id } ?? Voter(id: id, start: context.node.lastIndex)
@@ -56,7 +60,7 @@ struct LeaderPreference {
             voter.lag.update(reached: progress.match, target: context.node.lastIndex, at: context.now)
             guard let connected = context.peers.activity(of: id),
                 let report = context.health.reports(of: [id]).first?.report,
-                // One that reaches fewer members than this leader would cut their clients off.
+                // A voter that reaches fewer members than this leader would cut off their clients.
                 (report.isMeasured ? report.unreachedPeers : mostUnreached) <= context.health.own.unreachedPeers,
                 report.isSound,
                 progress.silentTicks <= context.configuration.electionTicks / 2,
@@ -71,7 +75,8 @@ struct LeaderPreference {
         }
     }
 
-    /// A member that still crashes keeps its attempts, so they are not renewed for as long as its trouble lasts.
+    /// Forgets the transfers to members that have stayed connected for long. A member that keeps crashing keeps its
+    /// count, so its backoff is not reset while the trouble lasts.
     private mutating func forgetAttempts(_ context: MemberContext) {
         guard !attempts.isEmpty else { return }
         if context.configuration.has(.forgetTransfers), !context.node.isLeader { return attempts = [:] }
@@ -82,8 +87,8 @@ struct LeaderPreference {
         }
     }
 
-    /// The fit voters, each with the time from which it may get the leadership; the best one last. Among equals, a
-    /// Martlet that is known to be well goes before a member that reports nothing.
+    /// Returns the fit voters, best last, each with the earliest time at which it may get the leadership. At equal
+    /// priority, a Martlet that reports good health ranks above a member that reports nothing.
     private func candidates(_ context: MemberContext) -> [(id: MemberID, priority: Int16, due: Instant, isQuick: Bool)]
     {
         let fit: [(voter: Voter, due: Instant)] = voters.compactMap { voter in
@@ -97,7 +102,8 @@ struct LeaderPreference {
         .map { ($0.voter.id, $0.voter.report.priority, $0.due, $0.voter.isQuick) }
     }
 
-    /// For a leader that stops: the target of its transfer under way, or the best of the voters that are fit now.
+    /// Returns the successor of a leader that is stopping: the target of its priority transfer in progress, or else the
+    /// best voter that is fit now.
     func successor(_ context: MemberContext) -> MemberID? {
         let transferee: MemberID = context.node.status.basic.transferee
         let isForPriority: Bool =
@@ -105,12 +111,13 @@ struct LeaderPreference {
         return isForPriority ? transferee : candidates(context).last?.id
     }
 
-    /// Begins a transfer if a voter of a higher priority has been fit for long enough.
-    /// - Parameter commitWait: how long entries wait for a quorum, and so votes, too.
+    /// Begins a transfer if a voter with a higher priority has been fit for long enough.
+    /// - Parameter commitWait: How long entries currently wait for a quorum. Votes would wait as long.
     mutating func handOver(commitWait: Duration, _ context: MemberContext) {
         let own = context.configuration.leaderPriority
         let timeout = context.configuration.electionTimeout
-        // The best voter may be due a moment after another one, which would then have to hand over again.
+        // Include voters that are due soon: the best one may be due just after another, which would then have to
+        // transfer again.
         let better = candidates(context).filter { $0.priority > own && $0.due <= context.now + timeout }
         guard let target = better.last, target.due <= context.now, target.isQuick,
             !context.health.quorum.isStrained, commitWait <= timeout * Self.longestLag,

@@ -5,8 +5,8 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Transfers of leadership: for clients, for priorities, and before the member stops, so that the other members need
-/// not wait for an election timeout.
+/// Runs leadership transfers: at a client's request, for `--leader-priority`, and before the member stops, so that the
+/// other members need not wait for an election timeout.
 struct LeadershipTransfers {
     private struct Transfer {
         var target: MemberID
@@ -14,18 +14,19 @@ struct LeadershipTransfers {
         var deadline: Instant
     }
 
-    /// Clients that wait until their target leads.
+    /// The clients that wait until their target has become the leader.
     private var transfers: [Transfer] = []
     private var preference: LeaderPreference = LeaderPreference()
-    /// Until when leadership may be handed over before the member stops.
+    /// The time at which a stopping member gives up waiting for its leadership transfer.
     private var stopDeadline: Instant?
-    /// Leadership has been handed over before a stop, or no member can take it: the member may be stopped.
+    /// Whether the member may be stopped, because it has transferred leadership or no member can take it.
     private(set) var mayStop = false
 
     var count: Int { transfers.count }
     var isStopping: Bool { mayStop || stopDeadline != nil }
 
-    /// - Throws: what the client gets at once.
+    /// Begins a leadership transfer that a client has requested.
+    /// - Throws: The error for the client if the transfer is refused at once.
     mutating func accept(
         to target: MemberID, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
@@ -42,14 +43,15 @@ struct LeadershipTransfers {
         context.node.transferLeadership(to: target)
     }
 
-    /// Once a tick. The other reasons for a transfer go first.
+    /// Transfers leadership to a voter with a higher priority if one is due, unless a stop or a quarantine takes
+    /// precedence. The member calls this once a tick.
     mutating func followPriorities(commitWait: Duration, _ context: MemberContext) {
         preference.observe(context)
         guard !isStopping, context.quarantine == nil else { return }
         preference.handOver(commitWait: commitWait, context)
     }
 
-    /// The process is about to stop the member.
+    /// Prepares for shutdown by transferring leadership, if this member leads and has a successor.
     mutating func prepareStop(_ context: MemberContext) {
         assert(stopDeadline == nil && !mayStop, "the member is stopped twice")
         guard context.node.isLeader, let target = preference.successor(context) ?? context.successor else {
@@ -67,7 +69,8 @@ struct LeadershipTransfers {
     mutating func finish(_ context: MemberContext) {
         assert(!mayStop || stopDeadline == nil, "the member may be stopped while it transfers leadership")
         if let deadline = stopDeadline, !context.node.isLeader {
-            // What followers have forwarded to this member must still reach its successor.
+            // Stay up a little longer, so that what followers have forwarded to this member still reaches its
+            // successor.
             let grace =
                 context.hasLeader ? context.configuration.heartbeatInterval : context.configuration.electionTimeout
             stopDeadline = min(deadline, context.now + grace)

@@ -1,15 +1,16 @@
 internal import Base
 internal import Platform
 
-/// Notices that this member's log lacks entries which it has acknowledged: its directory was emptied, or replaced by an
-/// older copy. It may have forgotten a vote as well, and its leader never sends these entries again.
+/// Detects that this member's log lacks entries that it has acknowledged, because its directory was emptied or replaced
+/// with an older copy. The member may also have forgotten a vote, and its leader never resends those entries.
 struct LostLogCheck {
-    /// The first of an unbroken series of heartbeats whose commit index is beyond the log.
+    /// The term and time of the first in an unbroken series of heartbeats whose commit index is beyond the log.
     private var first: (term: Term, time: Instant)?
 
     mutating func heartbeatAccepted() { first = nil }
 
-    /// Ends the member once its leader has insisted for an election timeout: one forged message must not.
+    /// Stops the member once the leader's commit index has been beyond its log for an election timeout. The delay keeps
+    /// a single forged message from stopping it.
     mutating func heartbeatRefused(commit: LogIndex, lastIndex: LogIndex, _ context: MemberContext) {
         let facts: String = "the leader has committed entry \(commit) here, but the log ends at \(lastIndex)"
         guard let first, first.term == context.node.term else {

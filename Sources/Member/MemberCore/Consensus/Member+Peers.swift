@@ -5,7 +5,7 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-// What arrives from the network, and what leaves for it.
+// These methods handle the network's reports, and hand outgoing messages and peer changes to the network.
 extension Member {
     /// Registers the peers known at start-up.
     func addInitialPeers() {
@@ -57,8 +57,8 @@ extension Member {
         }
     }
 
-    /// Raft would replace the log by a snapshot without the state that belongs to it: the member could neither continue
-    /// nor start again.
+    /// Logs and drops a snapshot message that came without its database. Raft would replace the log with a snapshot
+    /// whose state is missing, and the member could neither continue nor restart.
     private func refuseBareSnapshot(_ message: Message) {
         context.log(
             .warn, "refused a snapshot that came without its database",
@@ -76,7 +76,7 @@ extension Member {
         context.node.leaderHasEnded()
     }
 
-    /// Sends raft's messages. Those for removed members are dropped; a snapshot waits for its database.
+    /// Sends raft's messages. Messages to removed members are dropped, and a snapshot waits for its database.
     func send(_ outgoing: [Message]) {
         for message in outgoing where !context.applier.cluster.isRemoved(message.to) {
             if message.type == .snapshot {
@@ -89,7 +89,7 @@ extension Member {
 
     // MARK: - Membership
 
-    /// A change of the membership has been applied: the network and the parts follow.
+    /// Updates the network and the member's parts after a membership change has been applied.
     func membershipChanged(_ change: MembershipChange) {
         switch change {
         case .add(let member):
@@ -110,7 +110,7 @@ extension Member {
         }
     }
 
-    /// The membership was replaced as a whole.
+    /// Updates the network and the member's parts after a new store has replaced the whole membership.
     func membershipReplaced(_ former: RaftCluster) {
         let cluster = context.applier.cluster
         assert(cluster.localID == former.localID, "the new store is that of member \(cluster.localID)")

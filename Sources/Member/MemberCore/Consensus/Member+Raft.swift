@@ -5,7 +5,7 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-// The loop over raft's `Ready`s: messages leave, work goes to the WAL thread, and committed entries are applied.
+// These methods process raft's `Ready`s: they send messages, hand work to the WAL thread and apply committed entries.
 extension Member {
     /// Handles what raft has ready until there is nothing left in this iteration.
     func runRaft(_ output: inout MemberOutput) {
@@ -62,7 +62,7 @@ extension Member {
         let hasSteppedDown = former.id == id && state.leader == .none && former.term == term
         context.leader.expectedUntil =
             hasSteppedDown ? context.now : context.now + context.configuration.electionTimeout
-        // A read index from the former leader will not arrive.
+        // The former leader will not answer the pending read index requests, so their reads are queued again.
         guard former.id != .none else { return }
         if state.leader == .none { context.leader.lostAt = context.now }
         for read in rounds.takeUnconfirmed() {
@@ -70,7 +70,8 @@ extension Member {
                 rounds.enqueue(read)
                 continue
             }
-            // The next leader answers it, and does not check the client's rights: this member has to know them.
+            // The next leader answers this lease request without checking the client's rights, so this member checks
+            // them before it forwards the request.
             do throws(EtcdError) {
                 try context.authorizeAgain(read)
                 try leases.accept(LeaseWaiter(lease, read), context)
@@ -80,7 +81,7 @@ extension Member {
         }
     }
 
-    /// The WAL thread has made work durable.
+    /// Handles the WAL thread's report that work has become durable.
     func logged(_ completion: WALCompletion) {
         precondition(completion.snapshot == nil || completion.received == nil, "an own snapshot is also a leader's")
         log.finished(completion, context)

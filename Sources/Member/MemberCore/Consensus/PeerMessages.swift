@@ -4,21 +4,21 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Raft messages to and from the peers.
+/// Checks incoming raft messages before raft sees them, and annotates and coalesces the outgoing ones.
 struct PeerMessages {
     private var commitIndexes = CommitIndexCoalescer()
     var proposalsAwaitingLeader = ProposalsAwaitingLeader()
     private var lostLog: LostLogCheck = LostLogCheck()
     private var forkedLog: ForkedLogCheck = ForkedLogCheck()
     private var contention: HeartbeatContention
-    /// From the leader that this member follows.
+    /// The time of the last heartbeat from the leader that this member follows.
     private(set) var lastHeartbeat: Instant?
 
     init(_ configuration: MemberConfiguration) {
         contention = HeartbeatContention(limit: configuration.heartbeatInterval * 2)
     }
 
-    /// When a message that was held back has to leave; nil while there is none.
+    /// The time at which a held-back message must be sent, or nil if none is held.
     var due: Instant? { commitIndexes.due }
 
     // MARK: To peers
@@ -78,7 +78,8 @@ struct PeerMessages {
     // MARK: From peers
 
     /// Checks a message and hands it to raft.
-    /// - Parameter type: of the messages for which the member has no memory. Raft treats them as lost.
+    /// - Parameter type: The type of message to drop because the member has no memory for it. Raft treats such messages
+    ///   as lost.
     mutating func receive(_ message: Message, dropping type: MessageType? = nil, _ context: MemberContext) {
         if context.applier.cluster.isRemoved(message.from) {
             return context.log(
@@ -118,9 +119,10 @@ struct PeerMessages {
                 lostLog.heartbeatRefused(commit: commit, lastIndex: last, context)
             case .proposal(let reason):
                 if proposalsAwaitingLeader.hold(message, refusedFor: reason, context) { return }
-                // The follower's client tries again, or its deadline ends the request.
+                // Dropping a forwarded proposal is safe: the follower's client retries, or its deadline ends the
+                // request.
                 context.log(.debug, "dropped a forwarded proposal", ["error": "\(error)"])
-            // A member that was removed, or is not yet added, still responds.
+            // This race is legal: a member that was removed, or is not added yet, can still respond.
             case .peerNotFound: break
             default:
                 context.log(.warn, "refused a Raft message", ["from": "\(message.from)", "error": "\(error)"])
@@ -128,13 +130,15 @@ struct PeerMessages {
         }
     }
 
-    /// The most terms that a message may be ahead. A cluster that elects a leader every second needs a century for
-    /// them; 2^31 such messages would be needed to reach the last term, after which no election is possible.
+    /// The maximum number of terms by which a message may be ahead of this member. A cluster that elects a leader every
+    /// second needs a century for that many. It would take 2^31 such messages to reach the last term, after which no
+    /// election is possible.
     private static let farthestTerm: UInt64 = 1 << 32
 
-    /// Raft checks what it needs itself. This refuses what raft would accept
-    /// and what would end members later: docs/internals/consensus.md.
-    /// - Returns: entries that replace the message's own, if an older etcd could not read one of these.
+    /// Refuses messages that raft would accept but that would stop members later (docs/internals/consensus.md). Raft
+    /// does its own checks in addition.
+    /// - Returns: Replacements for the message's entries if an older etcd could not read one of them, and otherwise
+    ///   nil.
     private static func admit(_ message: Message, _ context: MemberContext) throws(MessageRefusal) -> [Entry]? {
         let (limit, isBeyond) = context.node.term.rawValue.addingReportingOverflow(farthestTerm)
         guard isBeyond || message.term.rawValue <= limit else {
@@ -166,7 +170,7 @@ struct PeerMessages {
     }
 }
 
-/// Why a message from a peer does not reach raft.
+/// The reason why a message from a peer is not passed to raft.
 private struct MessageRefusal: Error, CustomStringConvertible {
     let description: String
 }

@@ -7,26 +7,27 @@ public import RaftCore
 
 /// The connection to the other members. `PeerTransport` implements it over HTTP; the simulator passes values.
 public protocol PeerNetwork: AnyObject, Sendable {
-    /// Sends an iteration's output for the peers. Called during the iteration, at most once; must not block. Failed
-    /// deliveries are reported, never retried: raft does that.
+    /// Sends an iteration's output to the peers. The member calls this at most once per iteration, and it must not
+    /// block. A failed delivery is reported but never retried, because raft retries.
     func send(_ work: consuming PeerWork)
-    /// Called after iterations, by the thread that ran them, before it waits or syncs the log. A network that runs on
-    /// that thread then sends what it was given. Otherwise it does nothing.
+    /// Sends the buffered output, if the network runs on the calling thread, and otherwise does nothing. The thread
+    /// that ran the iterations calls this before it waits or syncs the WAL.
     func flush()
 }
 
-/// A member's output for its peers. The changes come first: messages may go to a peer that was added with them.
+/// A member's output for its peers. The network must process `changes` first, because messages may go to a peer that
+/// they add.
 public struct PeerWork: Sendable {
     public var changes: [PeerChange] = []
     public var messages: [Message] = []
     public var snapshots: [OutgoingSnapshot] = []
-    /// Requests the versions of all members; the response is a `PeerReport.versions`.
+    /// Whether to request the versions of all members. The response arrives as `PeerReport.versions`.
     public var asksVersions = false
     public var promotions: [ForwardedPromotion] = []
     /// This member's apply checksums, for the others to compare; nil when they are unchanged.
     public var effects: PeerChecksums?
     public var leaseRequests: [ForwardedLeaseRequest] = []
-    /// Requests and responses about members' data.
+    /// The requests and responses with which members compare their data.
     public var corruption: [CorruptionWork] = []
 
     public init() {}
@@ -50,7 +51,7 @@ public enum PeerChange: Sendable, Equatable {
 
 /// A promotion request for the leader, which tracks whether the learner has caught up.
 public struct ForwardedPromotion: Sendable, Equatable {
-    /// Returned with the response.
+    /// The number that identifies the request; the response carries it back.
     public var number: UInt64
     public var learner: MemberID
     public var leader: MemberID
@@ -80,35 +81,36 @@ public struct OutgoingSnapshot: Sendable {
 
 /// The network's reports to a member.
 public enum PeerReport: Sendable {
-    /// Messages from peers, in the order of their arrival; those of one event loop iteration.
+    /// Messages have arrived from peers. They are those of one event loop iteration, in arrival order.
     case messages([Message])
-    /// A leader's snapshot, whose database is durable in the snapshot directory under its index.
+    /// A leader's snapshot has arrived, and its database is durable in the snapshot directory under its index.
     case snapshot(Message)
     /// Messages to a peer were dropped.
     case unreachable(MemberID)
     /// The transfer of a snapshot has ended.
     case snapshotSent(to: MemberID, failed: Bool)
-    /// Since when a peer has been reachable without a failure; nil while it is not.
+    /// A peer has been reachable without a failure since the given time, or is unreachable if the time is nil.
     case activity(of: MemberID, since: Instant?)
-    /// All connections with a peer are lost and its machine refuses connections at all of its addresses: its process
-    /// has ended. Reported once until the peer is reachable again.
+    /// A peer's process has ended: all connections to it are lost, and its machine refuses connections at all of its
+    /// addresses. The network reports this once until the peer is reachable again.
     case ended(MemberID)
-    /// The members' responses to a request for their versions; nil for one that did not respond. Ordered by ID.
+    /// The members' responses to a request for their versions, ordered by ID. A member that did not respond has nil
+    /// versions.
     case versions([PeerVersions])
-    /// A member has answered a probe for the first time, or as another program than before.
+    /// A peer has answered a probe for the first time, or has switched between etcd and Martlet.
     case program(of: MemberID, isMartlet: Bool)
     /// A member's apply checksums have changed.
     case effects(of: MemberID, PeerChecksums)
     case corruption(CorruptionReport)
     /// The leader's response to a forwarded promotion.
     case promoted(number: UInt64, EtcdError?)
-    /// The leader's responses to lease requests; nil when it could not be reached, or is not the leader.
+    /// The leader's responses to lease requests. An answer is nil if that member was unreachable or no longer leads.
     case leasesAnswered([(number: UInt64, answer: LeaseResponse?)])
     /// A peer reports that this member was removed from the cluster: it must stop.
     case removedFromCluster(reportedBy: MemberID)
 
-    /// Whether an overloaded member may drop the report: raft sends such messages again. All other reports are sent
-    /// once, and a request waits for them.
+    /// Whether an overloaded member may drop the report, because raft resends such messages. Every other report is sent
+    /// only once, and a request waits for it.
     package var mayGetLost: Bool {
         switch self {
         case .messages, .unreachable: true
@@ -120,7 +122,7 @@ public enum PeerReport: Sendable {
 /// A member's response to `/version`.
 public struct PeerVersions: Sendable, Equatable {
     public var member: MemberID
-    /// The program's version, such as `3.5.1`; nil when it did not respond.
+    /// The member's server version, such as `3.5.1`, or nil if it did not respond.
     public var server: String?
     /// The member's cluster version, such as `3.5.0`.
     public var cluster: String?
@@ -134,9 +136,9 @@ public struct PeerVersions: Sendable, Equatable {
 
 /// The network's interface to the local member.
 public protocol PeerHost: AnyObject, Sendable {
-    /// May be called on any thread.
-    /// - Parameter isIdle: the caller has no other work.
-    /// - Returns: false when the member accepts no more messages now: they are dropped. Other reports are always
+    /// Delivers a report to the member. It may be called on any thread.
+    /// - Parameter isIdle: Whether the caller has no other work.
+    /// - Returns: False if the member accepts no more messages now, so they are dropped. Other reports are always
     ///   accepted.
     @discardableResult
     func report(_ report: PeerReport, isIdle: Bool) -> Bool

@@ -1,34 +1,36 @@
 package import Base
 package import RaftCore
 
-/// The bridge between raft and the server: it drives the raft core with asynchronous storage writes, converts each
-/// `Ready` into work for the WAL thread, entries to apply and messages to send, and tracks what is under way.
+/// The bridge between raft and the server. It drives the raft core with asynchronous storage writes, converts each
+/// `Ready` into work for the WAL thread, entries to apply and messages to send, and tracks the work in flight.
 ///
-/// Invariants: (1) append work is acknowledged in the order in which it was handed out, and its entries are in the
-/// storage before raft is notified that they are stable; (2) `heldState` differs from the last hard state handed to the
-/// WAL thread only in the commit index.
+/// Invariants:
+/// 1. Append work is acknowledged in the order in which it was handed out, and its entries are in the storage before
+///    raft is notified that they are stable.
+/// 2. `heldState` differs from the last hard state handed to the WAL thread only in the commit index.
 package struct RaftNode {
     private var raw: RawNode<MemoryStorage>
-    /// Append work on the WAL thread, oldest first.
+    /// The append work that the WAL thread has not finished, oldest first.
     private var appending: [Appending] = []
     private var lastSequence: UInt64 = 0
     /// The last sequence number that the WAL thread has reported as durable.
     private var durable: UInt64 = 0
-    /// The last snapshot of a leader that has been installed.
+    /// The index of the last snapshot from a leader that has been installed.
     private var installed = LogIndex.zero
-    /// A commit index that has not been written to the log yet: it is written with the next work, with the next
-    /// commit to the backend file or when the log is quiet, instead of costing a write for each batch. After a restart
-    /// a quorum determines it again; only a member without one depends on it.
+    /// A hard state whose new commit index is not in the WAL yet. To save a write per batch, it is written with the
+    /// next WAL work, with the next checkpoint, or when the WAL is idle. After a restart a quorum determines the commit
+    /// index again, so only a member without a quorum depends on the stored one.
     private var heldState: HardState?
-    /// One that the log has been given, and no sync has followed.
+    /// The last hard state that was written to the WAL but not yet synced.
     private var unsyncedState: HardState?
-    /// A commit index that a restart is sure to find. It rises only by ``secureCommitIndex()``.
+    /// A commit index that is certain to survive a restart. Only ``secureCommitIndex()`` raises it.
     private(set) var securedCommit: LogIndex
-    /// The commit index that is secured when the work with this number is durable.
+    /// The commit index that becomes `securedCommit` once the WAL work with this sequence number is durable.
     private var securing: (commit: LogIndex, sequence: UInt64)?
-    /// About the memory of `appending`.
+    /// The approximate memory of the append work that is not durable yet.
     private(set) var backlogBytes = 0
-    /// The entries that were handed out for applying are in this member's log once this work is durable.
+    /// The sequence number of the WAL work that must be durable before this member's WAL has all entries that were
+    /// handed out for applying.
     private(set) var sequenceOfApplied: UInt64 = 0
 
     private struct Appending {
@@ -37,14 +39,15 @@ package struct RaftNode {
         var bytes: Int
     }
 
-    /// Counted for each work besides its entries: its response, and its records in raft and in the WAL thread.
+    /// The memory overhead of one piece of append work besides its entries: its response, and its records in raft and
+    /// in the WAL thread.
     private static let workBytes = 512
 
     /// The work that raft requires, in the order of its execution.
     package struct Output {
         package var softState: SoftState?
         package var readStates: [ReadState] = []
-        /// May be sent at once, before anything is durable.
+        /// The messages that may be sent at once, before anything is durable.
         package var messages: [Message] = []
         package var log: WALWork?
         package var committed: ApplyWork?
@@ -52,7 +55,8 @@ package struct RaftNode {
 
     package init(_ raw: RawNode<MemoryStorage>) {
         self.raw = raw
-        // The start has read this from the log, or has made it from settings that the next start has, too.
+        // This commit index survives a restart: start-up read it from the WAL, or derived it from settings that the
+        // next start has too.
         securedCommit = raw.committed
     }
 
@@ -124,7 +128,7 @@ package struct RaftNode {
 
     // MARK: Work
 
-    /// The next work; nil when there is none.
+    /// Converts raft's next `Ready` into work, or returns nil if raft has nothing ready.
     package mutating func next() -> Output? {
         guard raw.hasReady else { return nil }
         let ready = raw.ready()
@@ -172,19 +176,19 @@ package struct RaftNode {
         backlogBytes += bytes
     }
 
-    /// Work that writes the held commit index, if there is one. It is written with each commit to the backend file, and
-    /// so before any snapshot, which must not be ahead of it in the log.
+    /// Returns WAL work that writes the held commit index, if there is one. The member calls this with each checkpoint,
+    /// and therefore before any snapshot, which must not be ahead of the commit index in the WAL.
     package mutating func releaseHeldState() -> WALWork? {
         guard let state = heldState else { return nil }
         precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
         heldState = nil
         unsyncedState = state
         lastSequence += 1
-        // No request waits for it, and raft has its acknowledgement.
+        // The write needs no sync: no request waits for it, and raft already has its acknowledgement.
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: false)
     }
 
-    /// Work that makes the commit index durable, unless it is.
+    /// Returns WAL work that makes the commit index durable, or nil if it already is.
     mutating func syncCommitIndex() -> WALWork? {
         guard let state = heldState ?? unsyncedState else { return nil }
         heldState = nil
@@ -194,7 +198,7 @@ package struct RaftNode {
     }
 
     /// Begins to raise ``securedCommit`` to the commit index, unless an earlier call still waits for the disk.
-    /// - Returns: the work that this needs beyond what the WAL thread has already.
+    /// - Returns: The WAL work that is needed in addition to what the WAL thread already has.
     mutating func secureCommitIndex() -> WALWork? {
         assert(!raw.hasReady, "the log has not been given the commit index")
         guard securing == nil else { return nil }
@@ -210,7 +214,7 @@ package struct RaftNode {
         securing = nil
     }
 
-    /// Work that writes and syncs the hard state, whether it has changed or not.
+    /// Returns WAL work that writes and syncs the hard state, whether it has changed or not.
     mutating func rewriteHardState() -> WALWork {
         assert(!raw.hasReady, "the hard state would overtake the entries that it commits")
         heldState = nil
@@ -219,16 +223,16 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: raw.basicStatus.hardState, entries: [], sync: true)
     }
 
-    /// Work that writes nothing. It lets the log give up space that the backend has asked for.
+    /// Returns WAL work that writes nothing. It wakes the WAL thread, so that it can free space that the backend needs.
     mutating func emptyAppend() -> WALWork {
         lastSequence += 1
         return .append(sequence: lastSequence, hardState: nil, entries: [], sync: false)
     }
 
-    /// The WAL thread has made all work up to `sequence` durable. Work that contains a snapshot, and all later work,
-    /// also waits until the snapshot is installed: the leader gets the acknowledgement only when the member has its
-    /// state.
-    /// - Returns: messages that may be sent now.
+    /// Records that the WAL thread has made all work up to `sequence` durable. Work that contains a snapshot, and all
+    /// later work, also waits until the snapshot is installed, so the leader gets the acknowledgement only when this
+    /// member has the snapshot's state.
+    /// - Returns: The messages that may be sent now.
     package mutating func appended(through sequence: UInt64) -> [Message] {
         precondition(sequence <= lastSequence, "the WAL thread reports work \(sequence), which it was not given")
         assert(sequence >= durable, "the WAL thread reports work \(sequence) after \(durable)")
@@ -256,8 +260,8 @@ package struct RaftNode {
         return messages
     }
 
-    /// The snapshot at `index`, which the WAL thread has made durable, is installed.
-    /// - Returns: messages that may be sent now.
+    /// Records that the snapshot at `index`, which the WAL thread has made durable, is installed.
+    /// - Returns: The messages that may be sent now.
     package mutating func snapshotInstalled(_ index: LogIndex) -> [Message] {
         precondition(index > installed, "the snapshot at \(index) is installed after the one at \(installed)")
         assert(
@@ -270,20 +274,20 @@ package struct RaftNode {
         return messages
     }
 
-    /// The entries of `work` have been applied.
+    /// Tells raft that the entries of `work` have been applied.
     package mutating func applied(_ work: ApplyWork) {
         assert(work.entries.last.map { $0.index > raw.applied } ?? true, "raft is notified twice of applied entries")
         raw.applied(work.receipt)
     }
 
-    /// A number for other work on the WAL thread, in one sequence with the appends.
+    /// Returns a sequence number for other work on the WAL thread, from the same sequence as the appends.
     package mutating func nextSequence() -> UInt64 {
         lastSequence += 1
         return lastSequence
     }
 
-    /// The state up to `index` is durable elsewhere: entries before `index - catchUp` are dropped from memory, and then
-    /// the oldest of the rest until these have no more than `bytes`.
+    /// Drops log entries from memory once the state up to `index` is durable elsewhere. It drops the entries before
+    /// `index - catchUp`, and then the oldest remaining ones until those up to `index` take at most `bytes`.
     package mutating func compact(
         at index: LogIndex, confState: ConfState, catchUp: UInt64, bytes: Int
     ) throws(StorageError) {
@@ -292,14 +296,14 @@ package struct RaftNode {
         let first = raw.storage.firstIndex
         var target = LogIndex(index.rawValue - min(catchUp, index.rawValue))
         if bytes < .max { target = try lastEntry(before: bytes, in: max(target, LogIndex(first.rawValue - 1))...index) }
-        // As in etcd, the first entry always goes. A new member then gets a snapshot, and none of the early entries,
-        // which its release may not read.
+        // As in etcd, the log's very first entry is always dropped. A new member then gets a snapshot instead of the
+        // early entries, which its release may be unable to read.
         if target > first || first == LogIndex(1) { try raw.storage.compact(to: max(target, first)) }
         precondition(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
     }
 
-    /// Drops the oldest applied entries from memory until the rest has no more than `bytes`, but none behind `limit`.
-    /// - Returns: false when `limit` has kept more.
+    /// Drops the oldest applied entries from memory until the rest takes at most `bytes`, but none after `limit`.
+    /// - Returns: False if `limit` has kept more entries than that.
     package mutating func trim(
         to bytes: Int, notBeyond limit: LogIndex, confState: ConfState
     ) throws(StorageError) -> Bool {
@@ -314,13 +318,15 @@ package struct RaftNode {
         return target <= limit
     }
 
-    /// Raft offers this snapshot to a follower that needs a dropped entry; what is sent is the backend's file.
+    /// Records the snapshot that raft offers to a follower that needs a dropped entry. The data that the member
+    /// actually sends are the backend file.
     private mutating func markSnapshot(at index: LogIndex, confState: ConfState) throws(StorageError) {
         guard try raw.storage.snapshot().metadata.index < index else { return }
         _ = try raw.storage.createSnapshot(at: index, confState: confState)
     }
 
-    /// The newest entry that does not fit into `bytes` with those behind it; the lower bound if all behind that fit.
+    /// Returns the index of the newest entry in `range` that does not fit into `bytes` together with all later ones, or
+    /// the lower bound if all entries after that bound fit.
     private func lastEntry(before bytes: Int, in range: ClosedRange<LogIndex>) throws(StorageError) -> LogIndex {
         var left = bytes
         for entry in try entries(after: range.lowerBound, through: range.upperBound).reversed() {
@@ -330,7 +336,7 @@ package struct RaftNode {
         return range.lowerBound
     }
 
-    /// Durable entries that are still in memory.
+    /// Returns the durable entries after `index` and up to `last`, which must still be in memory.
     package func entries(after index: LogIndex, through last: LogIndex) throws(StorageError) -> [Entry] {
         guard last > index else { return [] }
         let entries = try raw.storage.entries(from: index.next(), to: last.next(), maxSize: .max)
@@ -357,6 +363,6 @@ package struct RaftNode {
 }
 
 extension Entry {
-    /// About what it takes in memory.
+    /// The approximate memory that the entry takes.
     var memoryBytes: Int { data.count + 96 }
 }

@@ -1,15 +1,16 @@
 package import Platform
 
-/// Raft's ticks, and which of them need a timer.
+/// Schedules raft's ticks, and decides which of them need a timer.
 ///
-/// The leader's heartbeats wake a follower as often as its ticks would. It therefore sets its timer several ticks
-/// ahead, and counts the ticks in between at the start of its next iteration. They end long before an election timeout.
+/// The leader's heartbeats wake a follower as often as its ticks would. A follower therefore sets its timer several
+/// ticks ahead, and counts the ticks in between at the start of its next iteration. The timer still fires long before
+/// an election timeout.
 package struct TickSchedule {
     private let interval: Duration
-    /// Ticks in a row that a follower may leave without a timer.
+    /// The number of consecutive ticks that a follower may leave without a timer.
     private let untimed: Int
     private var next: Instant
-    /// When the member must run even if nothing arrives: the time of a tick, `next` or a later one.
+    /// The time at which the member must run even if no event arrives. It is the tick `next` or a later one.
     package private(set) var timer: Instant
     private var hasTicked: Bool = false
 
@@ -20,7 +21,7 @@ package struct TickSchedule {
         timer = now + interval
     }
 
-    /// The number of ticks without a timer that have passed. They came before the iteration's events.
+    /// Takes the ticks without a timer that have passed, and returns their number. They precede the iteration's events.
     package mutating func takeUntimed(at now: Instant) -> Int {
         var count: Int = 0
         while next < timer, next <= now {
@@ -30,10 +31,10 @@ package struct TickSchedule {
         return count
     }
 
-    /// Takes the timer's tick if it is due. After a long pause it is one tick, not all of them: what did not run cannot
-    /// have missed a heartbeat. The ticks keep their phase, as Go's do: a member that runs for less than an interval
-    /// at a time would otherwise get one tick for each turn, and wait much longer than etcd for an election.
-    /// - Returns: how long ago it was due.
+    /// Takes the timer's tick if it is due. A long pause yields only one tick, because a member that did not run cannot
+    /// have missed a heartbeat. The ticks keep their phase, as Go's do. Otherwise a member that runs for less than an
+    /// interval at a time would get one tick per run, and wait much longer than etcd for an election.
+    /// - Returns: How long ago the tick was due, or nil if it is not due.
     package mutating func takeTimed(at now: Instant) -> Duration? {
         guard now >= timer else { return nil }
         let late: Duration = now - timer
@@ -43,9 +44,9 @@ package struct TickSchedule {
         return late
     }
 
-    /// Sets the timer at the end of an iteration. It moves on only with its own tick, so that a member that waits for
-    /// the processor still finds it late.
-    /// - Parameter heartbeat: the last one from the leader that this member follows; nil if it follows none.
+    /// Sets the timer at the end of an iteration. The timer is moved later only after it has fired, so that a member
+    /// that waits for the CPU can still measure how late it is.
+    /// - Parameter heartbeat: The time of the last heartbeat from the leader, or nil if this member follows none.
     package mutating func plan(heartbeat: Instant?, at now: Instant) {
         defer { hasTicked = false }
         guard let heartbeat, now - heartbeat < interval * 2 else { return timer = next }

@@ -4,11 +4,11 @@ package import RaftCore
 
 /// Work for the WAL thread, made durable in order.
 package enum WALWork: Sendable {
-    /// Entries and hard state of one `Ready`.
+    /// Appends the entries and the hard state of one `Ready`.
     case append(sequence: UInt64, hardState: HardState?, entries: [Entry], sync: Bool)
-    /// A raft snapshot: its file first, then its record in the log.
+    /// Saves the member's own raft snapshot: first its file, then its record in the WAL.
     case snapshot(sequence: UInt64, Snapshot)
-    /// A leader's snapshot, and the entries that follow it: its file, its record, then the entries.
+    /// Saves a leader's snapshot: first its file, then its record in the WAL, then the entries that follow it.
     case received(sequence: UInt64, Snapshot, hardState: HardState?, entries: [Entry])
 
     package var sequence: UInt64 {
@@ -18,14 +18,14 @@ package enum WALWork: Sendable {
     }
 }
 
-/// Everything up to and including `sequence` is durable.
+/// The WAL thread's report that all work up to and including `sequence` is durable.
 package struct WALCompletion: Sendable {
     package var sequence: UInt64
-    /// The file that was written last.
+    /// The path of the WAL segment that was written last.
     package var file = ""
     package var bytes = 0
     package var writeSeconds = 0.0
-    /// nil when no sync was needed.
+    /// The duration of the sync, or nil if no sync was needed.
     package var syncSeconds: Double?
     package var snapshot: SnapshotCompletion?
     /// A leader's snapshot that has become durable; its database is not in use yet.
@@ -34,7 +34,7 @@ package struct WALCompletion: Sendable {
     package struct SnapshotCompletion: Sendable {
         package var index: LogIndex
         package var totalSeconds: Double
-        /// The part of it that was spent on syncing the snapshot file.
+        /// The part of `totalSeconds` that was spent on syncing the snapshot file.
         package var syncSeconds: Double
 
         package init(index: LogIndex, totalSeconds: Double, syncSeconds: Double) {

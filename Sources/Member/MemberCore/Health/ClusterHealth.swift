@@ -2,15 +2,17 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// What the members tell each other about their health, with raft's heartbeats.
+/// The health information that members exchange in raft's heartbeats: followers report on themselves, and the leader
+/// sends back a summary.
 struct ClusterHealth {
-    /// This member's, as of the last tick.
+    /// This member's own report, as of the last tick.
     var own: HealthReport = HealthReport()
-    /// As of the last tick on a leader, and of the last heartbeat on a follower.
+    /// The leader's summary of the quorum's health, as of the last tick on a leader or the last heartbeat on a
+    /// follower.
     private(set) var quorum: QuorumHealth = QuorumHealth(encoded: 0)
-    /// The commit index in the leader's last append, also if this member could not take the entries.
+    /// The commit index in the leader's last append, even if this member could not accept the entries.
     private(set) var leaderCommit: LogIndex = .zero
-    /// The last term that has begun with a transfer, in a cluster with priorities.
+    /// The last term that began with a leadership transfer, in a cluster with leader priorities.
     private(set) var handedOverTerm: Term?
     private var reports: [(member: MemberID, report: HealthReport, time: Instant)] = []
 
@@ -22,9 +24,10 @@ struct ClusterHealth {
         if message.type == .heartbeatResponse { message.rejectHint = LogIndex(own.encoded) }
     }
 
-    /// - Parameter term: this member's, after raft has seen the message.
+    /// Records the health information in a peer's message.
+    /// - Parameter term: This member's term after raft has processed the message.
     mutating func received(_ message: Message, in term: Term, at now: Instant) {
-        // Of all votes only those for a transfer have a context.
+        // A vote request has a context only if it results from a leadership transfer.
         let isTransfer: Bool = message.type == .timeoutNow || message.type == .vote && !message.context.isEmpty
         if isTransfer, quorum.hasPriorities { handedOverTerm = term }
         guard message.term == term else { return }
@@ -38,29 +41,29 @@ struct ClusterHealth {
         }
     }
 
-    /// The verdict stays through an election, in which changes wait.
+    /// Forgets the former leader's commit index. `quorum` is kept through the election, during which writes wait.
     mutating func leaderChanged() { leaderCommit = .zero }
 
-    /// Of those of the members that have responded within an election timeout.
+    /// Returns the reports of those `members` that have responded within an election timeout.
     func reports(of members: [MemberID]) -> [(member: MemberID, report: HealthReport)] {
         reports.filter { members.contains($0.member) }.map { ($0.member, $0.report) }
     }
 
-    /// Whether a voter is known to count for no quorum, although it may be connected.
-    /// - Parameter voters: ascending.
+    /// Returns whether a voter is known to count for no quorum, although it may be connected.
+    /// - Parameter voters: The IDs of all voters, in ascending order.
     func isDown(_ member: MemberID, among voters: [MemberID]) -> Bool {
         voters.firstIndex(of: member).map { quorum.down >> $0 & 1 != 0 } ?? false
     }
 
-    /// Once a tick.
+    /// Drops the reports that are older than `limit`. The member calls this once a tick.
     mutating func expireReports(olderThan limit: Duration, at now: Instant) {
         reports.removeAll { now - $0.time >= limit }
     }
 
-    /// Once a tick, on a leader.
+    /// Summarises the voters' reports in `quorum`. A leader calls this once a tick.
     /// - Parameters:
-    ///   - voters: ascending.
-    ///   - isSilent: whether another voter has not responded for long.
+    ///   - voters: The IDs of all voters, in ascending order.
+    ///   - isSilent: Returns whether another voter has not responded for a long time.
     mutating func conclude(as leader: MemberID, of voters: [MemberID], isSilent: (MemberID) -> Bool) {
         let others: [(member: MemberID, report: HealthReport)] = reports(of: voters)
         quorum.down = 0
@@ -71,7 +74,7 @@ struct ClusterHealth {
         }
         let all: [HealthReport] = [own] + others.map(\.report)
         quorum.isStrained = all.count { !$0.isStrained } * 2 <= voters.count
-        // A new leader has heard too few, and refusing puts for that would fail them.
+        // Keep the former value until a majority has reported, or a new leader would fail puts for lack of reports.
         if all.count * 2 > voters.count { quorum.hasSpace = all.count { !$0.isDiskFull } * 2 > voters.count }
     }
 }

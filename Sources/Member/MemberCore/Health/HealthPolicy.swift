@@ -2,19 +2,19 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// What a member does about its own sickness: it refuses clients, and hands over its leadership. Either needs proof
-/// that a quorum of the others does better, so members that share a fault do neither. A pure state machine, fed once a
-/// tick: docs/operating/degraded-members.md.
+/// Decides when a degraded member refuses clients and when it transfers its leadership. Both actions need evidence that
+/// a quorum of the others is healthier, so members that share a fault take neither. This is a pure state machine that
+/// the member updates once a tick; see docs/operating/degraded-members.md.
 struct HealthPolicy {
-    /// How far the log or the backend is behind.
+    /// A measure of how far the WAL or the backend is behind.
     struct Backlog {
-        /// Since its current write began.
+        /// The time for which the current disk write has been running.
         var stall: Duration
-        /// Of its bound in memory; 1 or more at the bound.
+        /// The backlog as a fraction of its memory limit; 1 or more means that the limit is reached.
         var share: Double
     }
 
-    /// What the member measures of itself.
+    /// The measurements that the member takes of itself.
     struct Symptoms {
         var log: Backlog
         var backend: Backlog
@@ -23,25 +23,26 @@ struct HealthPolicy {
         /// How long entries have waited for a quorum without any being committed.
         var standstill: Duration
         var isDiskFull: Bool
-        /// The mean wait for the processor, while the member is starved.
+        /// The mean wait for the CPU while the member is starved, and otherwise nil.
         var starvation: Duration?
 
-        /// At its bound the log holds up the entries that are applied, also if no single write is long.
+        /// The delay that the WAL causes. At its backlog limit the WAL also delays applying, even if no write is slow.
         var logDelay: Duration { log.share >= 1 ? max(log.stall, applyLag) : log.stall }
     }
 
-    /// What the member knows of the others.
+    /// The member's evidence about the health of the other members.
     struct Evidence {
-        /// How long a quorum takes to store an entry; nil unless one has stored entries that this member's log lacks.
+        /// How long a quorum takes to store an entry. It is nil unless a quorum has stored entries that this member's
+        /// WAL lacks.
         var quorumWrite: Duration?
-        /// Whether the disks of a quorum of the others keep up, as the leader sees it; false without one.
+        /// Whether the disks of a quorum of the others keep up, according to the leader. It is false without a leader.
         var quorumKeepsUp: Bool
     }
 
     /// A voter that responds to this leader.
     struct Follower {
         var id: MemberID
-        /// The last entry that it has acknowledged.
+        /// The index of the last entry that the follower has acknowledged.
         var match: LogIndex
         var awaitsSnapshot: Bool
         var report: HealthReport
@@ -54,14 +55,14 @@ struct HealthPolicy {
         case processor = "it waits for the processor"
     }
 
-    /// How many times quicker the others must be.
+    /// The factor by which the other members must be faster than this one.
     private static let ratio: Int = 4
-    /// How long a member declines leadership after it has given it up; it doubles with each further time.
+    /// How long a member declines leadership after it has given it up. The time doubles with each further transfer.
     private static let rest: Duration = .seconds(60)
     private static let doublings: Int = 5
 
     private let electionTimeout: Duration
-    /// The member sends its clients to the others.
+    /// Whether the member refuses its clients, so that they move to other members.
     private(set) var refusesClients: Bool = false
     private var strainedUntil: Instant = Instant(nanoseconds: 0)
     private var fullSince: Instant?
@@ -71,10 +72,11 @@ struct HealthPolicy {
 
     init(electionTimeout: Duration) { self.electionTimeout = electionTimeout }
 
-    /// Whether the disk has lately been behind.
+    /// Returns whether the disk has recently been behind.
     func isStrained(at now: Instant) -> Bool { now < strainedUntil }
 
-    /// Keeps a load that slows each leader from moving the leadership round.
+    /// Returns whether the member has recently given up leadership and does not want it back. This keeps a load that
+    /// slows every leader from passing leadership in a circle.
     func declinesLeadership(at now: Instant) -> Bool {
         lastTransfer.map { now - $0.time < Self.rest * $0.factor } ?? false
     }
@@ -88,12 +90,12 @@ struct HealthPolicy {
     mutating func update(_ own: Symptoms, _ others: Evidence, at now: Instant) {
         let stall = max(own.log.stall, own.backend.stall)
         let share = max(own.log.share, own.backend.share)
-        // Early and for long: disks under the same load do not stall at the same moment.
+        // Strain is reported early and for long, because disks under the same load do not stall at the same moment.
         if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
         fullSince = own.isDiskFull ? fullSince ?? now : nil
         staysFull = fullSince.map { now - $0 >= electionTimeout } ?? false
-        // Changes that wait for the log count in the backend's share, too. A leader that is etcd stops sending long
-        // before the bound, and reports no strain: the acknowledgements must agree.
+        // Changes that wait for the WAL also count in the backend's share. An etcd leader stops sending long before the
+        // limit and reports no strain, so the quorum's acknowledgements must confirm that the others are faster.
         let isLogBehind: Bool =
             isBehind(own.log, share: share, own) || own.log.stall >= electionTimeout && own.applyLag >= electionTimeout
         let mustRefuse: Bool =
@@ -102,26 +104,28 @@ struct HealthPolicy {
         refusesClients = mustRefuse && others.quorumKeepsUp || refusesClients && !hasRecovered
     }
 
-    /// With a write that hangs it is so before the bound, so that the requests under way are still applied.
+    /// Returns whether the WAL or the backend is too far behind to serve clients. With a hanging write this is true
+    /// before the backlog's limit is reached, so that the requests in flight are still applied.
     private func isBehind(_ part: Backlog, share: Double, _ own: Symptoms) -> Bool {
         part.stall >= electionTimeout && share >= 0.75 || part.share >= 1 && own.applyLag >= electionTimeout
     }
 
     // MARK: Leadership
 
-    /// The member to which a leader hands over now, if any.
-    /// - Parameter voters: their number, with the leader.
+    /// Returns the member to which the leader should transfer leadership now, if any, and the reason.
+    /// - Parameter voters: The number of voters, including the leader.
     mutating func handOver(
         _ own: Symptoms, _ others: Evidence, to followers: [Follower], voters: Int, at now: Instant
     ) -> (target: MemberID, cause: Cause)? {
-        // A transfer that fails holds up changes for an election timeout, so the next one waits longer each time.
+        // A failed transfer blocks writes for an election timeout, so each further attempt waits longer.
         if let lastTransfer, now - lastTransfer.time < electionTimeout * 2 * lastTransfer.factor { return nil }
         let isSnapshotDue: Bool = followers.contains(where: \.awaitsSnapshot)
         for cause: Cause in [.log, .snapshot, .disk, .processor] where cause != .snapshot || isSnapshotDue {
             let better: [Follower] = followers.filter { doesBetter($0.report, in: cause, own, others) }
             let able: [Follower] = better.filter { !$0.awaitsSnapshot }
             let willing: [Follower] = able.filter { !$0.report.declinesLeadership }
-            // A sick disk stops the cluster in the end, so then any of them is better than none.
+            // A degraded disk eventually stops the cluster, so even a follower that declines leadership is then better
+            // than none.
             let candidates: [Follower] = willing.isEmpty && cause != .processor ? able : willing
             let best: Follower? = candidates.max { ($0.match, $0.report.priority) < ($1.match, $1.report.priority) }
             guard better.count * 2 > voters, let target = best else { continue }
@@ -132,16 +136,17 @@ struct HealthPolicy {
         return nil
     }
 
-    /// Whether the leader has this trouble, and a follower has not.
+    /// Returns whether the leader has the problem `cause` and the follower that sent `report` does not.
     private func doesBetter(_ report: HealthReport, in cause: Cause, _ own: Symptoms, _ others: Evidence) -> Bool {
         let delay: Duration = report.delay * Self.ratio
         switch cause {
         case .log: return own.logDelay >= electionTimeout && isLogOutrun(own, others) && delay <= own.logDelay
-        // Nothing is acknowledged then. etcd reports nothing, but answers no heartbeat while its disk hangs.
+        // No entry is acknowledged while the quorum waits for a snapshot, so only the report can tell. etcd reports
+        // nothing, but answers no heartbeat while its disk hangs.
         case .snapshot:
             let stall: Duration = max(own.log.stall, own.backend.stall)
             return min(stall, own.standstill) >= electionTimeout && !report.isStalled && delay <= stall
-        // etcd reports nothing, but it exits when its disk is full.
+        // An etcd member reports nothing, but it exits when its disk is full, so one that responds has space.
         case .disk:
             return (staysFull || refusesClients) && !report.isDiskFull && !report.isStrained
                 && delay <= electionTimeout

@@ -1,31 +1,31 @@
 internal import Platform
 
-/// What a follower tells its leader about itself, in the `rejectHint` of a heartbeat response. A program that does not
-/// know the field leaves it zero. Format: docs/formats/peer.md.
+/// A follower's report on its own health, which it sends to the leader in the `rejectHint` of a heartbeat response. A
+/// server that does not know the field leaves it zero. The format is in docs/formats/peer.md.
 struct HealthReport: Equatable {
-    /// False for such a program.
+    /// Whether the sender filled in the report. It is false for a server, such as etcd, that leaves the field zero.
     private(set) var isMeasured: Bool = true
     var isDiskFull: Bool = false
-    /// Its disk has lately fallen behind.
+    /// Whether the member's disk has recently fallen behind.
     var isStrained: Bool = false
-    /// It is in quarantine, or has lately been too slow to lead.
+    /// Whether the member is in quarantine, or has recently been too slow to lead.
     var declinesLeadership: Bool = false
-    /// A write has run for an election timeout.
+    /// Whether one of the member's disk writes has been running for an election timeout.
     var isStalled: Bool = false
-    /// It stores no entries, and so counts for no quorum.
+    /// Whether the member stores no entries, and so counts for no quorum.
     var isDown: Bool = false
-    /// Its longest recent sync or wait for the processor.
+    /// The member's longest recent sync or wait for the CPU.
     var delay: Duration = .zero
-    /// It has not caught up, is about to stop, or is slow to apply entries.
+    /// Whether the member has not caught up, is about to stop, or is slow to apply entries.
     var isUnready: Bool = false
-    /// How many members it has no connection with.
+    /// The number of peers to which the member has no connection.
     var unreachedPeers: Int = 0
-    /// `--leader-priority`.
+    /// The member's `--leader-priority`.
     var priority: Int16 = 0
 
     init() {}
 
-    /// Whether it reports no trouble.
+    /// Whether the report shows no problem at all.
     var isSound: Bool { !(isDiskFull || isStrained || declinesLeadership || isStalled || isDown || isUnready) }
 
     init(encoded: UInt64) {
@@ -50,13 +50,14 @@ struct HealthReport: Equatable {
     }
 }
 
-/// What a leader concludes from the reports, in the `rejectHint` of its heartbeats. etcd sends zero.
+/// The leader's summary of the voters' health reports, which it sends in the `rejectHint` of its heartbeats. An etcd
+/// leader sends zero.
 struct QuorumHealth: Equatable {
-    /// The disks of a quorum are not full.
+    /// Whether a quorum of the voters has free disk space.
     var hasSpace: Bool = false
-    /// No quorum keeps up, so clients would gain nothing by going to another member.
+    /// Whether no quorum keeps up with the writes, so that clients would gain nothing by moving to another member.
     var isStrained: Bool = false
-    /// A member has a `--leader-priority` other than 0.
+    /// Whether any member has a `--leader-priority` other than 0.
     var hasPriorities: Bool = false
     /// A bit for each voter that counts for no quorum, in the order of their IDs.
     var down: UInt32 = 0

@@ -1,17 +1,20 @@
 internal import Base
 internal import Platform
 
-/// How long one index of the log takes to reach another that moves on. Sampled once a tick.
+/// Measures how long one log index, such as the applied index, takes to reach a moving target, such as the commit
+/// index. The member calls `update` once a tick.
 struct IndexWait {
-    /// Zero while it keeps up. Otherwise the wait under way, or the last one if that was longer.
+    /// The current wait, or the previous one if that was longer and the index is still behind. It is zero while the
+    /// index keeps up.
     private(set) var duration: Duration = .zero
-    /// The same, but the last wait counts until a later one has ended.
+    /// The longer of the current wait and the previous one. Unlike `duration`, it includes the previous wait even after
+    /// the index has caught up.
     private(set) var latest: Duration = .zero
     /// How long the index has been behind without moving.
     private(set) var standstill: Duration = .zero
     private var mark: (index: LogIndex, since: Instant)?
     private var last: Duration = .zero
-    /// Whether it has been behind at every sample since the last wait.
+    /// Whether the index has been behind at every sample since the last wait ended.
     private var staysBehind: Bool = false
     private var moved: (index: LogIndex, time: Instant) = (.zero, Instant(nanoseconds: 0))
 

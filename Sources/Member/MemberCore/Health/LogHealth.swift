@@ -2,13 +2,13 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// The progress of the WAL thread, and when raft's clock waits for it: docs/internals/consensus.md.
+/// Tracks the progress of the WAL thread, and decides when raft's clock pauses for it. See docs/internals/consensus.md.
 struct LogHealth {
     private var stalls: WALStallDetector
-    /// The segment that was written last.
+    /// The path of the WAL segment that was written last.
     private var file: String
     private var lastWork: Instant
-    /// When the voters have had as long for their syncs as this member has needed for its own.
+    /// The time by which the other voters have had as long for their syncs as this member needed for its own.
     private var votesDue: Instant
 
     init(file: String, now: Instant) {
@@ -24,13 +24,13 @@ struct LogHealth {
         lastWork = now
     }
 
-    /// Whether no entries have come for so long that the commit index is written without them.
+    /// Returns whether the WAL has been idle for so long that the commit index should be written without entries.
     func isQuiet(at now: Instant) -> Bool { now - lastWork >= MemberLimits.heldCommitIndexDuration }
 
     /// How long the WAL thread has been busy with its current work.
     func stall(at now: Instant) -> Duration { stalls.stall(at: now) }
 
-    /// The WAL thread has finished work: counts it, and logs slow syncs.
+    /// Records work that the WAL thread has finished in the metrics, and logs slow syncs.
     mutating func finished(_ completion: WALCompletion, _ context: MemberContext) {
         let took: Duration = stall(at: context.now)
         if took >= context.configuration.heartbeatInterval {
@@ -55,9 +55,9 @@ struct LogHealth {
             ["path": file, "stalled-for": "\(stall.inSeconds)s", "is-leader": "\(context.node.isLeader)"])
     }
 
-    /// Whether raft's clock may advance. It stands still during a slow write, as etcd's does: the others may be waiting
-    /// for the same storage, so their silence means nothing. A leader that hears a quorum goes on, and so does one
-    /// whose calls have all timed out: it may be cut off, and must then step down.
+    /// Returns whether raft's clock may advance. As in etcd, it pauses during a slow write: the others may be waiting
+    /// for the same storage, so their silence means nothing. A leader keeps ticking if it hears from a quorum. It also
+    /// ticks once the write has outlasted the request timeout, because it may be cut off and must then step down.
     func allowsTick(_ context: MemberContext) -> Bool {
         let isSlow: Bool = stall(at: context.now) >= context.configuration.heartbeatInterval
         guard isSlow || context.now < votesDue else { return true }

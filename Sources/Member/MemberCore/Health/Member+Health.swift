@@ -7,7 +7,8 @@ internal import MartletWatch
 internal import Platform
 internal import RaftCore
 
-// A member whose disk or processor is slow: what it keeps in memory, and when it sends clients and leadership away.
+// These methods handle a slow disk or CPU: they bound the backlog in memory, and decide when the member refuses clients
+// and transfers leadership.
 extension Member {
     private var logPart: HealthPolicy.Backlog {
         HealthPolicy.Backlog(
@@ -21,27 +22,28 @@ extension Member {
             share: Double(backendBacklogBytes) / Double(context.configuration.backendBacklogBytes))
     }
 
-    /// Entries count although they change nothing, because the log keeps them until the next snapshot.
+    /// The bytes that have accumulated behind the running backend commit. Even entries that change nothing count,
+    /// because the log keeps them until the next snapshot.
     private var backendBacklogBytes: Int {
         let backend: BufferedBackend = context.applier.backend
         return backend.isCommitting ? max(backend.pendingBytes, entries.bytesSinceFreeze) : 0
     }
 
-    /// A flood has to wait for the backend's commit, or it would reach the bound, at which all clients wait. A commit
-    /// that hangs is for the ``HealthPolicy`` to judge.
+    /// Whether large writes must wait for the running backend commit. Otherwise a flood would reach the backlog's
+    /// limit, at which all clients wait. A commit that hangs is left to the ``HealthPolicy``.
     var isBackendBehind: Bool {
         context.applier.backend.isCommitting
             && backendBacklogBytes + admission.writeBudget.bytes >= context.configuration.backendBacklogBytes / 8 * 5
             && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 
-    /// No entry is applied until the backend's commit has ended.
+    /// Whether the backend's backlog is at its limit, so that no entry is applied until the running commit ends.
     var isBackendAtBound: Bool {
         backendBacklogBytes >= context.configuration.backendBacklogBytes
             && !context.configuration.has(.bufferWithoutBound)
     }
 
-    /// As many entries wait for that commit as may.
+    /// Whether the backend's backlog is at its limit, and the queue of committed entries behind it is full too.
     var isApplyQueueFull: Bool { isBackendAtBound && entries.waitingBytes >= context.configuration.logBacklogBytes / 2 }
 
     private var isLogAtBound: Bool {
@@ -49,28 +51,30 @@ extension Member {
             && !context.configuration.has(.bufferWithoutBound)
     }
 
-    /// The messages with entries for which there is no memory. A log that only is slow is bounded by the leader's
-    /// window. A leader that has not found a successor must not grow by its followers' proposals.
+    /// The type of incoming message that the member drops because it has no memory for more entries, or nil. A WAL that
+    /// is merely slow is bounded by the leader's flow control. A leader that has found no successor must not let its
+    /// followers' proposals grow its memory.
     var droppedMessageType: MessageType? {
         let hangs: Bool = log.stall(at: context.now) >= context.configuration.electionTimeout
         guard isApplyQueueFull || isLogAtBound && hangs else { return nil }
         guard context.node.isLeader else { return .append }
-        // No load stalls one write for so long.
+        // No load stalls a single write for ten election timeouts, so the disk itself must be stuck.
         let isStuck: Bool = max(logPart.stall, backendPart.stall) >= context.configuration.electionTimeout * 10
         return isStuck || health.policy.refusesClients ? .propose : .append
     }
 
-    /// Tells raft how far it may run ahead of the disk, before it gets messages and before it hands out work.
+    /// Tells raft how far it may run ahead of the disk. The member calls this before raft gets messages and before raft
+    /// hands out work.
     func limitBacklog() {
         let mayRunAhead: Bool = !isLogAtBound && !context.configuration.has(.waitForOwnDisk)
-        // Another member's database must not be ahead of this one's log.
+        // In quarantine only durable entries are applied: a fetched database must not be ahead of this member's WAL.
         context.node.appliesUnstableEntries = mayRunAhead && context.quarantine == nil
         context.node.reportsReceivedEntries =
             mayRunAhead && log.stall(at: context.now) >= context.configuration.heartbeatInterval && !isApplyQueueFull
     }
 
-    /// Once a tick.
-    /// - Parameter late: how long ago the tick was due.
+    /// Measures the member's health and acts on it. The member calls this once a tick.
+    /// - Parameter late: How long ago the tick was due.
     func checkHealth(late: Duration) {
         let now: Instant = context.now
         health.delays.ticked(late: late, at: now)
@@ -98,7 +102,7 @@ extension Member {
             quorumKeepsUp: !isAlone && context.hasLeader && !context.health.quorum.isStrained)
     }
 
-    /// Tells the log, the health checks and the leader.
+    /// Logs disk stalls, and updates the state for the health checks and the report for the leader.
     private func report(_ own: HealthPolicy.Symptoms) {
         let now = context.now
         let timeout = context.configuration.electionTimeout
@@ -138,7 +142,7 @@ extension Member {
         for sink in watches.endAll() { context.responses.report(.ended(.diskStalled), to: sink) }
     }
 
-    /// What only a leader does: it sums up the reports, and may hand over.
+    /// Does the leader's part of the health check: summarises the reports, and transfers leadership if it is degraded.
     private func lead(_ own: HealthPolicy.Symptoms, _ others: HealthPolicy.Evidence) {
         let configuration = context.configuration
         let status = context.node.status
@@ -184,10 +188,10 @@ extension Member {
         metrics.isCommitStalled = isCommitStalled
     }
 
-    /// The driver reports how long an iteration took.
+    /// Records how long an iteration took, as measured by the driver.
     package func worked(for duration: Duration) {
         health.delays.worked(for: duration)
-        // An entry that takes several iterations.
+        // An entry that takes several iterations to apply also adds to the replay time at the next start.
         if !entries.isEmpty { commits.schedule.applied(in: duration) }
     }
 }

@@ -1,16 +1,17 @@
 internal import Base
 internal import Platform
 
-/// How long a member waits for the processor and for its syncs, by its own measure.
+/// Measures how long this member waits for the CPU and for its WAL syncs.
 struct OwnDelays {
     private let tick: Duration
     private let electionTimeout: Duration
-    /// Late ticks with less than three intervals of punctual ones between them, and no pause: the others' reports are
-    /// only of the recent past.
+    /// The count and total delay of the current run of late ticks. Three intervals of punctual ticks end the run, and
+    /// so does a long pause, because the other members' reports cover only the recent past.
     private var streak: (count: Int, total: Duration) = (0, .zero)
     private var lastLate: Instant = Instant(nanoseconds: 0)
     private var peak: (delay: Duration, until: Instant) = (.zero, Instant(nanoseconds: 0))
-    /// The longest iteration since the last tick. The member's own work would delay any other leader as much.
+    /// The longest iteration since the last tick. It is not counted as a wait for the CPU, because the same work would
+    /// delay any other leader as much.
     private var work: Duration = .zero
 
     init(tick: Duration, electionTimeout: Duration) {
@@ -32,15 +33,17 @@ struct OwnDelays {
     }
 
     mutating func note(_ delay: Duration, at now: Instant) {
-        // A delay that is nearly as long renews the peak: quick samples of the other kind must not replace it.
+        // Only a delay of at least half the peak replaces it. Syncs and ticks share the peak, and fast samples of one
+        // kind must not hide slow samples of the other.
         guard delay + delay >= peak.delay || now >= peak.until else { return }
         peak = (delay, now + electionTimeout + electionTimeout)
     }
 
-    /// About the longest delay of the last two election timeouts.
+    /// Returns approximately the longest delay of the last two election timeouts.
     func longest(at now: Instant) -> Duration { now < peak.until ? peak.delay : .zero }
 
-    /// The mean of at least three waits for the processor that add up to most of an election timeout.
+    /// The mean wait for the CPU if at least three waits in a row add up to most of an election timeout, and otherwise
+    /// nil.
     var starvation: Duration? {
         let lasts: Bool = streak.count >= 3 && streak.total >= electionTimeout * 0.75
         return lasts ? streak.total / streak.count : nil

@@ -1,13 +1,13 @@
 internal import Platform
 
-/// What a member measures of itself, and the policy that acts on it. `Member+Health.swift` feeds them.
+/// A member's measurements of its own health, and the policy that acts on them. `Member+Health.swift` updates both.
 struct OwnHealth {
     var policy: HealthPolicy
     var delays: OwnDelays
-    /// How long entries wait here for a quorum, and committed ones to be applied.
+    /// How long entries wait for a quorum (`commitWait`), and how long committed ones wait to be applied (`applyWait`).
     var commitWait: IndexWait = IndexWait()
     var applyWait: IndexWait = IndexWait()
-    /// A write of the log has run for three election timeouts, as of the last tick.
+    /// Whether a WAL write had been running for three election timeouts at the last tick.
     var isLogStalled: Bool = false
 
     init(_ configuration: MemberConfiguration) {

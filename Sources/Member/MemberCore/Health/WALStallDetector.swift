@@ -2,12 +2,12 @@ package import Platform
 
 /// Measures how long the WAL thread has been busy with its current work.
 package struct WALStallDetector: Sendable {
-    /// Writes with a sync that take longer are reported.
+    /// A write and sync that takes longer than this is reported as slow.
     package static let slow: Duration = .seconds(1)
 
-    /// Unfinished work, oldest first.
+    /// The work that the WAL thread has not finished, oldest first.
     private var outstanding: [(sequence: UInt64, since: Instant)] = []
-    /// When the WAL thread last finished work.
+    /// The time at which the WAL thread last finished work.
     private var progress: Instant
     /// The stall is reported again when it has lasted this long.
     private var nextReport = slow
@@ -34,7 +34,7 @@ package struct WALStallDetector: Sendable {
         return now - max(oldest.since, progress)
     }
 
-    /// The stall, if a report is due: after one second, then each time it has doubled.
+    /// Returns the length of the stall if a report is due: after one second, and then each time it has doubled.
     package mutating func report(at now: Instant) -> Duration? {
         let stall = stall(at: now)
         guard stall >= nextReport else { return nil }

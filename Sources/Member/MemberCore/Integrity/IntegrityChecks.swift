@@ -12,24 +12,25 @@ internal import RaftCore
 /// The result of opening a fetched database on the backend thread.
 package enum ReplacedDatabase: Sendable {
     case replaced(InstalledSnapshot)
-    /// It holds the state of an entry that has not been applied here yet.
+    /// The database holds the state as of an entry that this member has not applied yet.
     case early(LogIndex)
-    /// It cannot be used, and nothing has been changed.
+    /// The database cannot be used, and nothing has been changed.
     case refused(String)
 }
 
-/// Carries out what `DataIntegrity` decides about a member's data, and passes it the facts and events that it needs.
+/// Connects the `DataIntegrity` state machine to the member: passes it the facts and events that it needs, and carries
+/// out its decisions about comparisons, alarms, quarantine and resynchronisation.
 struct IntegrityChecks {
-    /// Hashes of the store, for clients and for the comparisons.
+    /// The pending hashes of the store, for clients and for comparisons with peers.
     private(set) var hashes: StoreHashes
     private(set) var state: DataIntegrity
     /// The database that the backend thread is to put into use.
     var replacement: FetchedDatabase?
-    /// Fetched databases that are not needed, and markers that no longer hold; the backend thread removes them.
+    /// The paths of unneeded fetched databases and of obsolete marker files, which the backend thread is to remove.
     var unwantedFiles: [String] = []
-    /// Empty files that the backend thread is to create.
+    /// The paths of the empty marker files that the backend thread is to create.
     var markers: [String] = []
-    /// Quarantine has begun, and waiting clients have not been refused yet.
+    /// Whether quarantine has begun and the waiting clients have not been refused yet.
     var hasEnteredQuarantine = false
 
     init(_ configuration: MemberConfiguration, now: Instant) {
@@ -136,12 +137,12 @@ extension IntegrityChecks {
 
     mutating func compareWithPeers(_ context: MemberContext) { handle(context) { $0.suspectSelf($1) } }
 
-    /// The network has a report about the members' data.
+    /// Handles the network's report about the members' data.
     mutating func handle(_ report: CorruptionReport, _ context: MemberContext) {
         handle(context) { $0.received(report, &$1) }
     }
 
-    /// A peer has sent its checksums.
+    /// Handles the apply checksums that a peer has sent.
     mutating func received(_ account: PeerChecksums, from member: MemberID, _ context: MemberContext) {
         guard member != context.localID, context.applier.cluster[member] != nil else { return }
         handle(context) { $0.received(account, from: member, &$1) }
@@ -160,24 +161,25 @@ extension IntegrityChecks {
         handle(context) { $0.noteDivergence(found, &$1) }
     }
 
-    /// A peer's difference is settled: it has another state now, or has left the cluster.
+    /// Forgets the divergence from a peer, because that peer's state was replaced or it has left the cluster.
     mutating func settleDivergence(with member: MemberID, _ context: MemberContext) {
         handle(context) { $0.settleDivergence(with: member, &$1) }
         assert(!state.divergences.contains { $0.member == member }, "a settled divergence is still reported")
     }
 
-    /// A member in quarantine must not lead.
+    /// Transfers leadership away if this member leads, because a member in quarantine must not lead.
     mutating func transferLeadership(_ context: MemberContext) {
         let status: Status = context.node.status
         func match(_ id: MemberID) -> LogIndex { status.progress[id]?.match ?? .zero }
-        // The longest log first: this member sends no snapshot to one that is far behind.
+        // Prefer the voter with the longest log, because a quarantined leader sends no snapshot to one that is far
+        // behind.
         let voters: [MemberID] = context.reachableVoters
             .filter { match($0) > .zero }
             .sorted { (match($1), $0) < (match($0), $1) }
         handle(context) { $0.transferLeadership(among: voters, &$1) }
     }
 
-    /// Reads the mark in the store, at the start and after the store has been replaced.
+    /// Restores the quarantine from its mark in the store, at start-up and after the store has been replaced.
     mutating func restoreQuarantine(_ context: MemberContext) {
         do throws(BackendError) {
             guard let mark = try context.applier.backend.get(MartletKey.quarantine, in: .martlet) else { return }
@@ -190,8 +192,8 @@ extension IntegrityChecks {
 
     // MARK: Damage
 
-    /// Takes note of damage that any thread has met in the file, and begins or ends the quarantine for it.
-    /// - Parameter known: damage that the file itself does not report.
+    /// Records damage that any thread has found in the backend file, and begins or ends the quarantine for it.
+    /// - Parameter known: A description of damage that the file itself does not report.
     mutating func checkForDamage(_ context: MemberContext, known: String? = nil) {
         let found: String? = context.applier.backend.committedVersion.damage ?? known
         guard found != nil || state.damage != nil || context.quarantine?.evidence == .damage else { return }
@@ -206,13 +208,14 @@ extension IntegrityChecks {
         handle(context) { $0.entrySkipped(index, &$1) }
     }
 
-    /// A defragmentation has put a verified copy in the file's place.
+    /// Records that a defragmentation has replaced the backend file with a verified copy.
     mutating func fileReplaced(_ context: MemberContext) { handle(context) { $0.fileReplaced(&$1) } }
 
     // MARK: Replacement of the store
 
-    /// Takes the next step to the right data for a member in quarantine.
-    /// - Parameter isFileStuck: whether the commit under way will never end, nor the snapshot that waits for it.
+    /// Takes the next step in replacing a quarantined member's data with a healthy member's.
+    /// - Parameter isFileStuck: Whether the running backend commit will never end, and so neither will a snapshot that
+    ///   waits for it.
     mutating func resynchronise(_ snapshots: SnapshotCoordinator, isFileStuck: Bool, _ context: MemberContext) {
         let trimmed = context.configuration.has(.trimBehindFetchedDatabase) ? 0 : context.node.firstIndex.rawValue - 1
         let files = FileUse(
@@ -223,11 +226,11 @@ extension IntegrityChecks {
         handle(context) { $0.resynchronise(files, &$1) }
     }
 
-    /// No database of another member is needed now.
+    /// Abandons the resynchronisation, because no other member's database is needed now.
     mutating func abandonResync(_ context: MemberContext) { handle(context) { $0.abandonResync(&$1) } }
 
-    /// The backend thread has tried the fetched database.
-    /// - Returns: the state that it holds, if it is in use now.
+    /// Handles the result of the backend thread's attempt to install the fetched database.
+    /// - Returns: The database's state, if the database is now in use.
     mutating func databaseReplaced(_ result: ReplacedDatabase, _ context: MemberContext) -> InstalledSnapshot? {
         switch result {
         case .early(let index): handle(context) { $0.databaseIsEarly(index, &$1) }
@@ -239,16 +242,16 @@ extension IntegrityChecks {
         return nil
     }
 
-    /// The member has another one's data, brought up to date.
+    /// Records that the member has installed another member's data and brought them up to date.
     mutating func resynchronised(_ context: MemberContext) { handle(context) { $0.resynchronised(&$1) } }
 
-    /// The store has been replaced by that of another member as of the entry at `origin`.
+    /// Records that the store was replaced with another member's, as of the entry at `origin`.
     mutating func storeReplaced(origin: LogIndex, _ context: MemberContext) {
         assert(origin <= context.applier.backend.consistentIndex, "the store is older than the entry at \(origin)")
         handle(context) { $0.storeReplaced(origin: origin, &$1) }
     }
 
-    /// What was read of the former store is void.
+    /// Restarts the pending hashes, because what they have read of the replaced store is invalid.
     mutating func restartHashes(_ context: MemberContext) {
         if hashes.storeReplaced() { hashed(nil, context) }
     }
@@ -280,7 +283,8 @@ extension IntegrityChecks {
                     continue
                 }
                 context.responses.answer(address) { out throws(EtcdError) in
-                    // The hash is of the state at its turn, or after the last compaction.
+                    // Check the permission again: the hash covers the state at which it started or restarted after a
+                    // compaction, which is newer than the request.
                     try context.authorizeAgain(.hashKV([]), for: completion.caller)
                     context.applier.store.append(hash, header: context.header, to: &out)
                 }
@@ -295,7 +299,7 @@ extension IntegrityChecks {
         }
     }
 
-    /// - Returns: false if no hash is being computed for this request.
+    /// Cancels a client's hash, and returns false if none is being computed for this request.
     mutating func cancelHash(for address: RequestToken) -> Bool { hashes.cancel(address) }
 
     mutating func expireHashes(_ context: MemberContext) {

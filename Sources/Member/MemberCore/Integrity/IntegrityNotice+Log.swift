@@ -3,7 +3,7 @@ internal import MartletBackend
 internal import MartletIntegrity
 internal import MartletMembership
 
-// The log's lines about the data of the members.
+// These methods turn the notices of `DataIntegrity` into log lines.
 extension MemberContext {
     func log(_ notice: IntegrityNotice) {
         switch notice {

@@ -4,12 +4,13 @@ internal import MartletBackend
 internal import MartletMembership
 internal import Platform
 
-/// Decides when a member compares its data with the others' because it has got into contact with one. That one may have
-/// been restored from a backup under the same IDs, which raft cannot notice. It also compares after each scrub.
+/// Schedules a comparison of this member's data with its peers' when a peer connects, and after each scrub. The peer
+/// may have been restored from a backup under the same IDs, which raft cannot detect.
 struct PeerContact {
-    /// Lets the member catch up, and the other peers connect.
+    /// The delay before a comparison, which lets this member catch up and the other peers connect.
     private static let delay: Duration = .seconds(1)
-    /// A comparison reads the whole store. A link that comes and goes may cause this much reading in a second.
+    /// The average read rate that a flapping link may cause. It is limited because each comparison reads the whole
+    /// store.
     private static let bytesPerSecond: Int = 16 << 20
 
     private var due: Instant?

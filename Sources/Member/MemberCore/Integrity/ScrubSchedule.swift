@@ -2,21 +2,22 @@ internal import MartletApply
 internal import MartletBackend
 internal import Platform
 
-/// When the pages of the backend file are verified apart from copies: those in use by reads, every few seconds; and all
-/// of them by a scrub, which the backend thread takes one step at a time.
+/// Schedules the verification of the backend file's pages, in addition to the one during copies. Pages that reads use
+/// are verified again every few seconds. All pages are verified by a scrub, which the backend thread runs one step at a
+/// time.
 struct ScrubSchedule {
-    /// How long a read relies on an earlier verification of its page. A page seldom leaves the memory sooner.
+    /// How long reads trust an earlier verification of a page. A page seldom leaves the page cache sooner.
     private static let trustPeriod: Duration = .seconds(10)
-    /// With the shortest pause a scrub reads 55 GB in a day.
+    /// The range of the pause between two steps. With the shortest pause a scrub reads 55 GB a day.
     private static let pauses: ClosedRange<Duration> = .milliseconds(100) ... .seconds(1)
 
     private let interval: Duration?
     private var trustedUntil: Instant
     private var passBegan: Instant
-    /// Nil while the backend thread has a step, and if there are no scrubs.
+    /// The time of the next step. It is nil while the backend thread is running a step, and if scrubs are off.
     private var nextStep: Instant?
 
-    /// The start has just verified the whole file.
+    /// Schedules the first scrub for one interval from now, because start-up has just verified the whole file.
     init(_ configuration: MemberConfiguration, now: Instant) {
         interval = configuration.scrubInterval
         trustedUntil = now + Self.trustPeriod
@@ -24,8 +25,7 @@ struct ScrubSchedule {
         nextStep = interval == nil ? nil : passBegan
     }
 
-    /// Called once a tick.
-    /// - Returns: whether the backend thread is to take a step now.
+    /// Returns whether the backend thread should run a step of the scrub now. The member calls this once a tick.
     mutating func tick(_ context: MemberContext) -> Bool {
         if context.now >= trustedUntil {
             trustedUntil = context.now + Self.trustPeriod
@@ -36,11 +36,12 @@ struct ScrubSchedule {
         return true
     }
 
-    /// - Parameter isComplete: whether the step was the last of its pass.
+    /// Schedules the next step of the scrub after the backend thread has finished one.
+    /// - Parameter isComplete: Whether the step was the last of its pass.
     mutating func stepEnded(isComplete: Bool, _ context: MemberContext) {
         guard let interval else { preconditionFailure("a step of a scrub that is switched off") }
         guard isComplete else {
-            // A pass takes about half of the interval, and a small file less.
+            // The steps are spaced so that a pass takes about half of the interval, or less for a small file.
             let steps: Int = 1 + context.applier.backend.sizeInUse / MemberLimits.scrubStepBytes
             nextStep = context.now + min(max(interval / (2 * steps), Self.pauses.lowerBound), Self.pauses.upperBound)
             return

@@ -2,21 +2,21 @@ internal import MartletBackend
 internal import MartletMVCC
 internal import Platform
 
-/// Hashes of the store for clients (`HashKV`) and for the member's own checks. They read every row, so they are
-/// computed one after the other, a slice in each iteration.
+/// Computes hashes of the store for clients (`HashKV`) and for the member's own checks. A hash reads every row, so the
+/// hashes are computed one at a time, one slice per iteration.
 ///
-/// Invariants: (1) at most `limit` clients wait; (2) the request for an own hash has been begun.
+/// Invariants: (1) at most `limit` clients wait; (2) a hash for the member's own check begins when it is requested.
 struct StoreHashes {
     enum Requester: Equatable {
         case client(RequestToken)
-        /// The member's comparison with its peers.
+        /// The hash is for the member's own comparison with its peers.
         case check
     }
 
     struct Completion {
         var requester: Requester
         var caller: Caller?
-        /// Since the request.
+        /// The time from the request to its completion.
         var duration: Duration
         var hash: Result<KeyValueHash, StoreError>
     }
@@ -24,18 +24,18 @@ struct StoreHashes {
     private struct Waiting {
         var requester: Requester
         var caller: Caller?
-        /// `HashKVRequest`, encoded.
+        /// The encoded `HashKVRequest`.
         var request: [UInt8]
         var begun: Instant
         var deadline: Instant
-        /// Nil until the computation begins, and after the store has been replaced.
+        /// The computation in progress. It is nil before the first slice, and after the store has been replaced.
         var run: HashRun?
     }
 
-    /// From the start of a slice to that of the next, which has its own iteration, so that requests are served.
+    /// The time between the starts of two slices. Each slice gets its own iteration, so requests are served in between.
     private static let pause: Duration = .microseconds(100)
 
-    /// The first is being computed.
+    /// The requested hashes, in order. Only the first one is being computed.
     private var waiting: [Waiting] = []
     private var nextSlice: Instant
     /// The number of requests that may wait.
@@ -47,12 +47,12 @@ struct StoreHashes {
         nextSlice = now
     }
 
-    /// When the next slice is due; nil while no hash is requested.
+    /// The time at which the next slice is due, or nil while no hash is requested.
     var due: Instant? { waiting.isEmpty ? nil : nextSlice }
 
-    /// A client requests a hash.
-    /// - Parameter request: `HashKVRequest`, encoded.
-    /// - Returns: false if too many are waiting.
+    /// Queues a client's request for a hash.
+    /// - Parameter request: The encoded `HashKVRequest`.
+    /// - Returns: False if too many requests are waiting.
     mutating func accept(
         _ request: [UInt8], for client: RequestToken, of caller: Caller?, until deadline: Instant, at now: Instant
     ) -> Bool {
@@ -63,8 +63,8 @@ struct StoreHashes {
         return true
     }
 
-    /// Requests the hash of the store as it is now, for the member's own check. What a compaction recorded is no
-    /// substitute: the compaction was not finished then.
+    /// Requests the hash of the store as it is now, for the member's own check. The hash that a compaction recorded is
+    /// no substitute, because it was taken before that compaction had finished.
     mutating func requestOwn(_ store: KeyValueStore, at now: Instant) throws(StoreError) {
         assert(!waiting.contains { $0.requester == .check }, "two own hashes at once")
         let run = try store.beginHash(0)
@@ -76,7 +76,7 @@ struct StoreHashes {
     private mutating func append(_ hash: Waiting, at now: Instant) {
         assert(hash.requester != .check || hash.run != nil, "an own hash is of the store at the time of its request")
         waiting.append(hash)
-        // Most need one slice.
+        // Start at once if nothing else waits, because most hashes need only one slice.
         if waiting.count == 1 { nextSlice = now }
     }
 
@@ -107,18 +107,18 @@ struct StoreHashes {
         return results
     }
 
-    /// - Returns: false if no hash is being computed for this request.
+    /// Cancels a client's hash, and returns false if none is being computed for this request.
     mutating func cancel(_ client: RequestToken) -> Bool {
         guard let index = waiting.firstIndex(where: { $0.requester == .client(client) }) else { return false }
         waiting.remove(at: index)
         return true
     }
 
-    /// - Returns: the clients whose deadline has passed; they no longer wait.
+    /// Removes and returns the clients whose deadline has passed.
     mutating func expire(at now: Instant) -> [RequestToken] { removeClients { now >= $0.deadline } }
 
-    /// The store has been replaced: what was read of the former one is void.
-    /// - Returns: whether an own hash was dropped.
+    /// Restarts the clients' hashes and drops the member's own, because the store that they read has been replaced.
+    /// - Returns: Whether a hash for the member's own check was dropped.
     mutating func storeReplaced() -> Bool {
         let count = waiting.count
         waiting.removeAll { $0.requester == .check }
@@ -127,8 +127,8 @@ struct StoreHashes {
         return waiting.count < count
     }
 
-    /// No more hashes are computed.
-    /// - Returns: the clients that waited, and whether an own hash was dropped.
+    /// Drops all pending hashes.
+    /// - Returns: The clients that were waiting, and whether a hash for the member's own check was dropped.
     mutating func removeAll() -> (clients: [RequestToken], isOwnDropped: Bool) {
         let clients = removeClients { _ in true }
         assert(waiting.count <= 1, "two own hashes at once")

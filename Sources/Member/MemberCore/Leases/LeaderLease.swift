@@ -4,29 +4,34 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// The time for which a leader may acknowledge renewals without asking a quorum, and the grace by which the next leader
-/// covers that time. Reads do not use it. Reasoning: docs/internals/member.md; fields: docs/formats/peer.md.
+/// The leader's own lease, which lets it acknowledge renewals of client leases without asking a quorum. The next leader
+/// covers the lease's validity by adding a grace period to every client lease. Reads do not use it. The reasoning is in
+/// docs/internals/member.md, and the message fields are in docs/formats/peer.md.
 ///
-/// Invariants: (1) a quorum was still in `term` after `end` minus the window, so every later leader starts the leases'
-/// clock after that; (2) the window is no longer than the grace of any member.
+/// Invariants:
+/// 1. A quorum was still in `term` after `end` minus the validity, so every later leader starts the clock of the client
+///    leases after that time.
+/// 2. The validity is no longer than the grace period of any member.
 struct LeaderLease {
-    /// The grace of a member with a shorter election timeout, and so a window that needs no report.
+    /// The minimum grace period of any member. A validity of up to this length is safe without any report from peers.
     private static let minimumGrace: Duration = .seconds(1)
-    /// A send time, and one byte that tells it from the eight bytes of raft's own context.
+    /// The length of a heartbeat's timestamp: the send time, plus one byte that distinguishes it from raft's own 8-byte
+    /// context.
     private static let stampBytes: Int = 9
-    /// The position of the election timeout in `rejectHint`.
+    /// The bit position of the election timeout in a message's `rejectHint`.
     private static let timeoutShift: UInt64 = 40
 
-    /// The election timeouts that other members have reported; zero for a program that reports none.
+    /// The election timeout that each other member has reported, or zero for a server that reports none.
     private var timeouts: [MemberID: Duration] = [:]
     /// The term of `confirmations` and `end`.
     private var term: Term = .zero
-    /// When this leader sent the newest heartbeat that each member has answered. The arrival of an answer proves
-    /// nothing, since it may have been delayed for any time.
+    /// For each member, the send time of the newest heartbeat that it has answered. The arrival time of an answer
+    /// proves nothing, since the answer may have been delayed for any time.
     private var confirmations: [MemberID: Instant] = [:]
     private var end: Instant?
     private var lastStamp: Instant?
-    /// Until this time a transfer to etcd may be under way, which drops its grace at a lease's first renewal.
+    /// The lease is not used until this time, because a transfer to an etcd member may be in progress. etcd drops its
+    /// grace period at a client lease's first renewal.
     private var suspendedUntil: Instant?
 
     func isValid(_ context: MemberContext) -> Bool {
@@ -34,20 +39,22 @@ struct LeaderLease {
         return context.now < end && context.now >= suspendedUntil ?? context.now
     }
 
-    /// What this member adds to each lease when it begins to lead. The former leader may have relied on a longer
-    /// timeout that this member had before a restart, but on none above that of another member.
+    /// Returns the grace period that this member adds to each client lease when it becomes the leader. The former
+    /// leader may have relied on a longer timeout that this member had before a restart, but never on one above that of
+    /// another member.
     func grace(_ context: MemberContext) -> Duration {
         let own: Duration = context.configuration.electionTimeout
         if context.configuration.has(.assumeEqualTimeouts) { return own }
         return max(own, Self.minimumGrace, shortestReported(context) ?? .zero)
     }
 
-    /// etcd reports none, and requires that all members have the same timeout.
+    /// Returns the shortest election timeout that a peer has reported. etcd reports none, but requires that all members
+    /// have the same timeout.
     private func shortestReported(_ context: MemberContext) -> Duration? {
         context.applier.cluster.members.lazy.compactMap { timeouts[$0.id] }.filter { $0 > .zero }.min()
     }
 
-    /// Adds this member's election timeout to a message, and the time to a heartbeat.
+    /// Adds this member's election timeout to a message, and the send time to a heartbeat.
     mutating func stamp(_ message: inout Message, _ context: MemberContext) {
         if message.type == .timeoutNow, timeouts[message.to] ?? .zero == .zero {
             suspendedUntil = context.now + context.configuration.electionTimeout
@@ -56,7 +63,7 @@ struct LeaderLease {
         let milliseconds = UInt64(min(context.configuration.electionTimeout.inNanoseconds / 1_000_000, 0xFFFF))
         message.rejectHint = LogIndex(message.rejectHint.rawValue | milliseconds << Self.timeoutShift)
         guard message.type == .heartbeat else { return }
-        // Linearizable reads send thousands of heartbeats a second.
+        // Only some heartbeats get a timestamp, because linearizable reads send thousands of them a second.
         if let lastStamp, lastStamp < context.now,
             context.now - lastStamp < context.configuration.heartbeatInterval / 2
         {
@@ -96,8 +103,8 @@ struct LeaderLease {
     private mutating func updateEnd(_ context: MemberContext) {
         let members = context.applier.cluster.members
         let own: Duration = context.configuration.electionTimeout
-        // A member that has never reported learns a long enough timeout from its voters, unless one of them is such a
-        // member, too. Learners count, since they may be promoted within the window.
+        // A member that has never reported learns a long enough timeout from its voters, unless one of them has never
+        // reported either. Learners count, since they may be promoted within the validity.
         let unheard: Int = members.count { $0.id != context.localID && timeouts[$0.id] == nil }
         var validity: Duration = min(
             own, max(unheard > 1 ? .zero : shortestReported(context) ?? own, Self.minimumGrace))

@@ -4,17 +4,18 @@ internal import MartletAuth
 internal import MartletEtcdProto
 internal import Platform
 
-/// `LeaseTimeToLive` with keys. A lease may have millions, so a long response is made in steps. The list with the
-/// fewest keys left goes first: short ones do not wait for long ones, and few responses are in memory at a time.
+/// Builds the responses to `LeaseTimeToLive` requests that ask for the keys. A lease may have millions of keys, so a
+/// long response is built in steps. The list with the fewest keys left goes first, so short lists do not wait for long
+/// ones, and few responses are in memory at a time.
 struct LeaseKeyLists {
-    /// A response with fewer keys, or KiB of them, is made at once.
+    /// A response with fewer keys than this is built at once. Each KiB of a key counts as a further key.
     private static let firstStep: Int = 1000
 
     private final class List {
         let waiter: LeaseWaiter
         let checksRights: Bool
         var keys: any IteratorProtocol<[UInt8]>
-        /// An estimate.
+        /// An estimate of the number of keys that are not in `message` yet.
         var keysLeft: Int
         var message: [UInt8] = []
 
@@ -26,7 +27,7 @@ struct LeaseKeyLists {
         }
     }
 
-    /// Of equal lists the older one goes first.
+    /// The priority of a list: the one with fewer keys left goes first, and among equals the older one.
     private struct Turn: Comparable {
         let keysLeft: Int
         let arrival: Int
@@ -34,24 +35,27 @@ struct LeaseKeyLists {
         static func < (a: Turn, b: Turn) -> Bool { (a.keysLeft, a.arrival) < (b.keysLeft, b.arrival) }
     }
 
-    /// The queues hold positions in `slots`.
+    /// The unfinished lists. `turns` and `deadlines` refer to them by their positions in this array.
     private var slots: [List?] = []
     private var freeSlots: [Int] = []
     private var slotOfRequest: [RequestToken: Int] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
-    /// Only of the lists that wait for their first turn, since one that makes progress is finished.
+    /// The deadlines of the lists that still wait for their first step. A list that has made progress is always
+    /// finished.
     private var deadlines: IndexedPriorityQueue<Instant> = IndexedPriorityQueue()
     private var arrivals: Int = 0
 
     var isEmpty: Bool { turns.isEmpty }
 
-    /// - Parameter checksRights: whether the keys come from the leader, which knows no users of forwarded requests.
+    /// Answers a request with a lease's keys: at once if there are few, and otherwise in later steps.
+    /// - Parameter checksRights: Whether to check that the client may read each key. This is needed for keys that come
+    ///   from the leader, which does not know the user of a forwarded request.
     mutating func answer(
         _ waiter: LeaseWaiter, seconds: Int64, granted: Int64, keys: some IteratorProtocol<[UInt8]>, count: Int,
         checksRights: Bool = false, _ context: MemberContext
     ) {
         let list: List = List(waiter, checksRights: checksRights, keys: keys, count: count)
-        // Another member's request has a second, which is meant for the read index.
+        // A forwarded request gets a new deadline, because its own one second is meant only for the read index.
         let isForwarded: Bool = waiter.request.isForwarded
         let deadline: Instant? = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
@@ -104,7 +108,8 @@ struct LeaseKeyLists {
         }
     }
 
-    /// - Returns: whether the message is finished.
+    /// Appends keys to the list's message until the budget `left` is spent, and returns whether the message is
+    /// finished.
     private static func extend(_ list: List, _ left: inout Int, _ context: MemberContext) throws(EtcdError) -> Bool {
         var keys: [[UInt8]] = []
         while left > 0, let key = list.keys.next() {
@@ -119,7 +124,7 @@ struct LeaseKeyLists {
         return left > 0 || list.waiter.request.responseLimit.map { list.message.count > $0 } ?? false
     }
 
-    /// - Returns: false if no list is being made for this request.
+    /// Cancels a list, and returns false if none is being built for this request.
     mutating func cancel(_ address: RequestToken) -> Bool {
         guard let slot = slotOfRequest[address] else { return false }
         remove(slot)

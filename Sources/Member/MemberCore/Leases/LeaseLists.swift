@@ -6,8 +6,8 @@ internal import MartletLeasing
 internal import MartletMVCC
 internal import Platform
 
-/// `LeaseLeases`. Millions of leases take seconds to order, so a list is made in steps. Clients that arrive meanwhile
-/// share the next one.
+/// Builds the responses to `LeaseLeases`. Sorting millions of leases takes seconds, so a list is built in steps.
+/// Clients that arrive meanwhile share the next list.
 struct LeaseLists {
     private struct Client {
         let address: RequestToken
@@ -24,9 +24,9 @@ struct LeaseLists {
 
     private struct List {
         var clients: [Client]
-        /// Those users of `clients` whose rights decide, because they are no administrators.
+        /// The users of `clients` that are not administrators, and so need their rights checked for each lease.
         var users: [ClientIdentity]
-        /// The time from which the ends are counted.
+        /// The time from which each lease's remaining time to live is measured.
         let begun: Instant
         var unsorted: Dictionary<LeaseID, LeaseRecord>.Keys.Iterator
         var sorted: MinHeap<End> = MinHeap()
@@ -35,7 +35,7 @@ struct LeaseLists {
 
     private var list: List?
     private var waiting: [Client] = []
-    /// The clients that have neither cancelled nor got a response. The others are skipped when their turn comes.
+    /// The clients that have neither cancelled nor been answered. Any other client is skipped when it is next in line.
     private var pending: Set<RequestToken> = []
 
     @inline(__always) var isEmpty: Bool { list == nil && waiting.isEmpty }
@@ -45,7 +45,7 @@ struct LeaseLists {
         pending.insert(address)
     }
 
-    /// Works on the list, which is ordered by expiry at the leader, and by ID elsewhere.
+    /// Runs one step of building the list. The list is ordered by expiry on the leader, and by ID on other members.
     mutating func step(_ lessor: Lessor, _ context: MemberContext) {
         guard !isEmpty else { return }
         var list: List = self.list.take() ?? begin(context)
@@ -53,7 +53,8 @@ struct LeaseLists {
         while left > 0, !list.clients.isEmpty {
             left -= 1
             if let id = list.unsorted.next() {
-                // The keys of a lease that has been revoked meanwhile can no longer be checked.
+                // Skip a lease that has been revoked meanwhile, because the permissions for its keys can no longer be
+                // checked.
                 if !list.users.isEmpty, context.applier.store.lease(id) == nil { continue }
                 left -= checkKeys(of: id, for: &list, context)
                 list.sorted.insert(End(time: lessor.timeToLive(of: id, at: list.begun)?.left ?? .zero, lease: id))
@@ -69,7 +70,7 @@ struct LeaseLists {
         if !list.clients.isEmpty, !pending.isEmpty { self.list = list }
     }
 
-    /// The list shows the state as it is now, so the rights of that state count.
+    /// Begins a list for the waiting clients. The list shows the current state, so their rights are checked again.
     private mutating func begin(_ context: MemberContext) -> List {
         var list: List = List(
             clients: [], users: [], begun: context.now, unsorted: context.applier.store.leasesByID.keys.makeIterator())
@@ -92,8 +93,9 @@ struct LeaseLists {
         return list
     }
 
-    /// As in etcd, a user must be allowed to read the keys of every lease.
-    /// - Returns: the number of checks.
+    /// Refuses the clients that may not read the keys of a lease. As in etcd, a user must be allowed to read the keys
+    /// of every lease.
+    /// - Returns: The number of checks that were made.
     private mutating func checkKeys(of id: LeaseID, for list: inout List, _ context: MemberContext) -> Int {
         if list.users.isEmpty { return 0 }
         let users: [ClientIdentity] = list.users
@@ -112,7 +114,7 @@ struct LeaseLists {
         return users.count + context.applier.store.checkedLeaseKeys - before
     }
 
-    /// - Returns: false if this request waits for no list.
+    /// Cancels a client's request, and returns false if it waits for no list.
     mutating func cancel(_ address: RequestToken) -> Bool {
         guard pending.remove(address) != nil else { return false }
         if pending.isEmpty {

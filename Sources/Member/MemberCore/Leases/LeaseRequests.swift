@@ -4,7 +4,7 @@ public import MartletEtcdProto
 internal import MartletMVCC
 package import Platform
 
-/// A request about a lease to the leader, which keeps the leases' time.
+/// A request about a lease that only the leader can answer, because only the leader tracks when leases expire.
 public struct LeaseRequest: Sendable, Equatable {
     public enum Kind: Sendable, Equatable {
         /// Renews the lease.
@@ -15,9 +15,10 @@ public struct LeaseRequest: Sendable, Equatable {
 
     public var kind: Kind
     public var lease: LeaseID
-    /// Another member forwards a client's request: it is not forwarded again, and its response has no header.
+    /// Whether another member has forwarded this request. If so, it is not forwarded again, and its response has no
+    /// header.
     public var isForwarded: Bool
-    /// The sender drops a longer response, so one that exceeds this need not be completed.
+    /// The longest response that the sender accepts. A response that exceeds it need not be completed.
     package var responseLimit: Int32?
 
     public init(_ kind: Kind, of lease: LeaseID, isForwarded: Bool = false) {
@@ -29,19 +30,19 @@ public struct LeaseRequest: Sendable, Equatable {
     var wantsKeys: Bool { kind == .timeToLive(keys: true) }
 }
 
-/// The leader's response.
+/// The leader's response to a `LeaseRequest`.
 public enum LeaseResponse: Sendable, Equatable {
     case notFound
-    /// The remaining time to live in seconds.
+    /// The lease was renewed, and has this many seconds to live.
     case alive(Int64)
-    /// The remaining and the granted time to live in seconds.
+    /// The lease has `seconds` left to live, of the `granted` seconds.
     case timeToLive(seconds: Int64, granted: Int64, keys: [[UInt8]])
 }
 
 extension LeaseResponse {
     /// Appends a `LeaseKeepAliveResponse` or `LeaseTimeToLiveResponse`.
-    /// - Parameter header: nil for another member, which does not use it.
-    /// - Throws: `.leaseNotFound`, for another member only; clients get a response without an error.
+    /// - Parameter header: The response header, or nil for a forwarded request, whose sender does not use it.
+    /// - Throws: `.leaseNotFound`, but only for a forwarded request. Clients get a response without an error.
     func append(
         to out: inout [UInt8], for request: LeaseRequest, header: ResponseHeader?
     ) throws(EtcdError) {
@@ -84,12 +85,12 @@ extension LeaseResponse {
 
 /// A lease request to be sent to the leader.
 public struct ForwardedLeaseRequest: Sendable, Equatable {
-    /// Returned with the response.
+    /// The number that identifies the request; the response carries it back.
     public var number: UInt64
     public var request: LeaseRequest
     public var leader: MemberID
     package var client: ClientKey?
-    /// When the client stops waiting.
+    /// The time at which the client stops waiting.
     package var deadline: Instant?
 
     public init(number: UInt64, request: LeaseRequest, leader: MemberID) {
@@ -111,8 +112,8 @@ package struct LeaseWaiter: Sendable, Equatable {
     var forwardedAt: Int64?
 }
 
-/// Renewals of leases that have expired: whether such a lease still exists is only certain when its revocation is
-/// applied.
+/// Holds the renewals of leases that have expired. They wait because it is certain that such a lease is gone only when
+/// its revocation has been applied.
 struct RenewalsOfExpiredLeases {
     private var byLease: [LeaseID: [LeaseWaiter]] = [:]
 
@@ -125,13 +126,13 @@ struct RenewalsOfExpiredLeases {
         byLease.isEmpty ? [] : byLease.removeValue(forKey: lease) ?? []
     }
 
-    /// Ordered by lease.
+    /// Removes and returns all waiting renewals, ordered by lease.
     mutating func removeAll() -> [LeaseWaiter] {
         defer { byLease = [:] }
         return byLease.keys.sorted().flatMap { byLease[$0] ?? [] }
     }
 
-    /// Ordered by lease. O(waiting).
+    /// Removes and returns the renewals whose deadline has passed, ordered by lease. Takes O(waiting).
     mutating func removeExpired(at now: Instant) -> [LeaseWaiter] {
         var expired: [LeaseWaiter] = []
         for lease in byLease.keys.sorted() {
@@ -144,7 +145,8 @@ struct RenewalsOfExpiredLeases {
     }
 }
 
-/// Lease requests of this member's clients that the leader answers, by number, which is the order of their arrival.
+/// The lease requests that this member forwards to the leader for its clients. They are keyed by numbers that increase
+/// in arrival order.
 struct ForwardedLeaseRequests {
     private var byNumber: [UInt64: (waiter: LeaseWaiter, isSent: Bool)] = [:]
 
@@ -156,13 +158,13 @@ struct ForwardedLeaseRequests {
         byNumber[number] = (waiter, false)
     }
 
-    /// The network has accepted the request, and reports a response or a failure.
+    /// Records that the network has accepted the request, and will report a response or a failure.
     mutating func markSent(_ number: UInt64) {
         assert(byNumber[number]?.isSent == false, "request \(number) has ended, or is under way")
         byNumber[number]?.isSent = true
     }
 
-    /// The request did not reach a leader. It may have expired meanwhile.
+    /// Records that the request did not reach a leader, so it must be resent. It may have expired meanwhile.
     mutating func markFailed(_ number: UInt64) {
         assert(byNumber[number]?.isSent ?? true, "request \(number) fails before it is sent")
         byNumber[number]?.isSent = false
@@ -171,7 +173,7 @@ struct ForwardedLeaseRequests {
     @discardableResult
     mutating func remove(_ number: UInt64) -> LeaseWaiter? { byNumber.removeValue(forKey: number)?.waiter }
 
-    /// The requests to send, or to send again. O(n log n).
+    /// The requests that have to be sent or resent, in arrival order. Takes O(n log n).
     var waiting: [(number: UInt64, waiter: LeaseWaiter)] {
         if byNumber.isEmpty { return [] }
         return byNumber.filter { !$0.value.isSent }.sorted { $0.key < $1.key }.map { ($0.key, $0.value.waiter) }

@@ -8,8 +8,8 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// The leases' time to live: kept by the leader, which renews leases and revokes those that have expired. Other members
-/// forward their clients' requests to it.
+/// Handles the expiry and renewal of leases. The leader tracks each lease's time to live, renews leases and revokes
+/// expired ones. The other members forward their clients' lease requests to the leader.
 struct Leases {
     private var lessor: Lessor
     private var renewalsOfExpired = RenewalsOfExpiredLeases()
@@ -28,13 +28,15 @@ struct Leases {
     // MARK: Leadership
 
     mutating func leadershipChanged(_ context: MemberContext) {
-        // A former leader that hangs neither answers nor fails. New numbers make its late reports harmless.
+        // Forward all pending requests again, because a former leader that hangs neither answers nor fails. They get
+        // new numbers, so its late responses are ignored.
         for waiter in forwarded.removeAll() { forward(waiter, context) }
         followLeadership(context)
     }
 
-    /// Starts and stops the clock of the leases. As in etcd, it starts only when the leader has applied an entry of its
-    /// own term: no renewal is answered before that, and the entries of former leaders may hold renewals.
+    /// Starts or stops the expiry of leases to match leadership. As in etcd, expiry starts only when the leader has
+    /// applied an entry of its own term: no renewal is answered before that, and former leaders' entries may hold
+    /// renewals.
     mutating func followLeadership(_ context: MemberContext) {
         let keepsTime = context.node.isLeader && context.hasAppliedOwnTerm
         guard keepsTime != lessor.isPrimary else { return }
@@ -48,7 +50,7 @@ struct Leases {
         assert(lessor.isConsistent, "a lease would expire at a wrong time")
     }
 
-    /// The store has been replaced: the leader starts over with its leases.
+    /// Reloads the leases from the new store, if this member tracks their expiry.
     mutating func storeReplaced(_ context: MemberContext) {
         if lessor.isPrimary { promote(context) }
         assert(lessor.isConsistent, "a lease of the new store would expire at a wrong time")
@@ -60,7 +62,7 @@ struct Leases {
         continuePromotion(context)
     }
 
-    /// Whether the next iteration is due at once, for a step of the promotion or for further revocations.
+    /// Whether the next iteration is due at once, to continue loading the leases on a new leader or to revoke more.
     var hasWork: Bool { lessor.isPromoting || lessor.mayRevokeMore }
 
     mutating func continuePromotion(_ context: MemberContext) {
@@ -87,12 +89,12 @@ struct Leases {
         }
     }
 
-    /// Proposes to revoke the leases that have expired, and checkpoints of long ones.
+    /// Proposes revocations of expired leases, and lease checkpoints for long-lived ones.
     ///
-    /// Raft takes them in this iteration or not at all: a follower would forward them to a leader under which the lease
-    /// may have been renewed. What is dropped here is due again later.
-    /// - Parameter waitingReads: the requests that wait for a read index. From half of their limit on, an event loop
-    ///   may leave further renewals unread.
+    /// Raft accepts these proposals in this iteration or not at all, because a follower would forward them to a leader
+    /// under which the lease may have been renewed. A dropped proposal becomes due again later.
+    /// - Parameter waitingReads: The number of requests that wait for a read index. From half of their limit on, an
+    ///   event loop may leave further renewals unread.
     mutating func proposeDue(waitingReads: Int, _ context: MemberContext) {
         if waitingReads > ClientLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
         let due = lessor.takeDue(at: context.now)
@@ -110,7 +112,7 @@ struct Leases {
 
     // MARK: Requests
 
-    /// A `LeaseGrantRequest` with an ID: one without gets a positive one that is unique in the cluster.
+    /// Returns the `LeaseGrantRequest` with a lease ID. A request without one gets a positive, cluster-wide unique ID.
     static func namingLease(_ request: [UInt8], _ context: MemberContext) throws(EtcdError) -> [UInt8] {
         let (wanted, timeToLive) = try context.decode { () throws(WireError) -> (LeaseID, Int64) in
             let message = try WireMessage(request)
@@ -123,13 +125,13 @@ struct Leases {
 
     @inline(__always) var hasUnfinishedLists: Bool { !lists.isEmpty || !keyLists.isEmpty }
 
-    /// Makes the next step of a list of leases, and of a list of a lease's keys.
+    /// Runs the next step of building a list of leases, and of building a list of a lease's keys.
     mutating func continueLists(_ context: MemberContext) {
         lists.step(lessor, context)
         if !keyLists.isEmpty { keyLists.step(context) }
     }
 
-    /// - Returns: false if no list is being made for this request.
+    /// Cancels a list of leases or of a lease's keys, and returns false if none is being built for this request.
     mutating func cancelList(for address: RequestToken) -> Bool { keyLists.cancel(address) || lists.cancel(address) }
 
     mutating func refuseLists(_ error: EtcdError, _ context: MemberContext) {
@@ -145,9 +147,10 @@ struct Leases {
         forward(waiter, context)
     }
 
-    /// Takes a request that has reached the leader, and answers it at once if the lease is known and the leader's own
-    /// lease lasts. Otherwise a renewal extends its lease, and only the answer waits: a deposed leader revokes nothing.
-    /// - Returns: false if the request has to wait for a read index.
+    /// Handles a request that has reached the leader. It is answered at once if the lease is known and the leader's own
+    /// lease is valid. Otherwise a renewal still extends its lease now, and only the answer waits; that is safe because
+    /// a deposed leader revokes nothing.
+    /// - Returns: False if the request has to wait for a read index.
     mutating func arrived(_ waiter: LeaseWaiter, _ context: MemberContext) -> Bool {
         if context.configuration.has(.extendAfterReadIndex) { return false }
         let id = waiter.request.lease
@@ -163,7 +166,8 @@ struct Leases {
         return true
     }
 
-    /// Answers a request when leadership is confirmed.
+    /// Answers a lease request once this member's leadership is confirmed, or forwards it if the member no longer
+    /// leads.
     mutating func answer(_ waiter: LeaseWaiter, _ context: MemberContext) {
         guard context.node.isLeader, lessor.isPrimary else { return forward(waiter, context) }
         switch waiter.request.kind {
@@ -209,7 +213,8 @@ struct Leases {
 
     private func answer(_ waiter: LeaseWaiter, _ answer: LeaseResponse, _ context: MemberContext) {
         var header = waiter.request.isForwarded ? nil : context.currentHeader
-        // The lease's revocation may have overtaken the leader's response, and must not seem to precede the renewal.
+        // Report the revision at which the renewal was forwarded. The lease's revocation may have overtaken the
+        // leader's response, and must not seem to precede the renewal.
         if case .alive = answer, let revision = waiter.forwardedAt { header?.revision = revision }
         context.responses.answer(waiter.address) { out throws(EtcdError) in
             try answer.append(to: &out, for: waiter.request, header: header)
@@ -218,7 +223,7 @@ struct Leases {
 
     // MARK: Forwarding
 
-    /// Sends a request to the leader that this member cannot answer.
+    /// Forwards a request that this member cannot answer to the leader.
     mutating func forward(_ waiter: LeaseWaiter, _ context: MemberContext) {
         if waiter.request.isForwarded { return context.responses.refuse(waiter.address, .notPrimaryLessor) }
         let number = context.ids.next()
@@ -237,8 +242,8 @@ struct Leases {
         context.outgoing.leaseRequests.append(request)
     }
 
-    /// The leader's response to a forwarded request; nil when it could not be reached: then the request is sent again
-    /// with the next tick.
+    /// Handles the leader's response to a forwarded request. `answer` is nil if the leader could not be reached; the
+    /// request is then resent at the next tick.
     mutating func forwardedAnswer(
         _ number: UInt64, _ answer: LeaseResponse?, _ rounds: inout ReadRounds, _ context: MemberContext
     ) {
@@ -248,7 +253,7 @@ struct Leases {
         pass(answer, to: waiter, context)
     }
 
-    /// Sends the leader's response to the client, if that may read the keys in it.
+    /// Passes the leader's response on to the client, provided that the client may read the keys in it.
     mutating func pass(_ response: LeaseResponse, to waiter: LeaseWaiter, _ context: MemberContext) {
         guard case .timeToLive(let seconds, let granted, let keys) = response, !keys.isEmpty else {
             return answer(waiter, response, context)
@@ -258,8 +263,8 @@ struct Leases {
             checksRights: context.applier.auth.isEnabled, context)
     }
 
-    /// Ends expired requests, and sends those again that have not reached a leader.
-    /// - Returns: requests that this member answers itself, because it leads now.
+    /// Refuses the expired requests, and resends those that have not reached a leader.
+    /// - Returns: The requests that this member answers itself, because it is now the leader.
     mutating func retry(_ context: MemberContext) -> [LeaseWaiter] {
         assert(
             lessor.isPrimary == (context.node.isLeader && context.hasAppliedOwnTerm) || context.failure != nil

@@ -5,35 +5,35 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// Committed entries that are being applied, in order. An entry that has to compare or to delete many keys
-/// continues in the next iteration, and those behind it wait: meanwhile the member serves its peers and clients.
+/// The queue of committed entries that wait to be applied, in order. An entry that compares or deletes many keys
+/// continues in the next iteration while later entries wait, so that the member can serve peers and clients meanwhile.
 struct CommittedEntries {
     /// The units of ``ReadBudget`` that every entry may use, however much the entries before it have read.
     ///
-    /// A read that is put off runs at a revision that the store has left behind, and pays for each key of its range that
-    /// was created or deleted since. In a burst of waiters for one lock each would then delay the next ones further.
+    /// A deferred read runs at an old revision, and pays for each key in its range that was created or deleted since.
+    /// Without this guarantee, each waiter in a burst for one lock would delay the next ones further.
     private static let guaranteedUnits: Int = 64
 
     private var batches: [ApplyWork] = []
-    /// Entries of the first batch that have been applied.
+    /// The number of entries of the first batch that have been applied.
     private var applied = 0
-    /// What may still be read for entries in this iteration.
+    /// The read budget that is left for applying entries in this iteration.
     var budget = ReadBudget(units: 0)
-    /// The units with which this iteration's budget began, and those that have been added to it since.
+    /// The units with which this iteration's budget began; `refilledUnits` counts those added to it since.
     private var sliceUnits: Int = 0
     private var refilledUnits: Int = 0
-    /// No further entry is applied in this iteration. The backend can commit only between two, and would otherwise find
-    /// one large deletion after the other.
+    /// Whether no further entry may be applied in this iteration. The backend can commit only between entries, so
+    /// back-to-back large deletions would otherwise block every commit.
     var yieldsToCommit: Bool = false
-    /// Bytes of entries applied since the last snapshot was begun.
+    /// The bytes of the entries applied since the last snapshot began.
     var bytesSinceSnapshot = 0
-    /// Bytes of entries applied since the log in memory was last trimmed.
+    /// The bytes of the entries applied since the log in memory was last trimmed.
     var bytesSinceTrim = 0
-    /// Memory of the entries applied since the backend's last commit was begun.
+    /// The memory of the entries applied since the backend's last commit began.
     var bytesSinceFreeze = 0
-    /// Memory of those that are not applied yet.
+    /// The memory of the committed entries that are not applied yet.
     private(set) var waitingBytes = 0
-    /// When the latest entries passed each stage.
+    /// The times at which the latest entries were appended, synced and committed.
     var timeline = EntryTimeline()
 
     var isEmpty: Bool { batches.isEmpty }
@@ -41,7 +41,7 @@ struct CommittedEntries {
     /// Whether the entries' guaranteed reads have used as much as the budget itself, so that applying must pause.
     var isSliceOver: Bool { refilledUnits > sliceUnits }
 
-    /// Begins an iteration's applying with a new budget.
+    /// Sets a fresh read budget for the entries that this iteration applies.
     mutating func beginSlice(units: Int) {
         budget = ReadBudget(units: units, window: ClientLimits.appliedWindow)
         budget.dividesWrites = true
@@ -50,7 +50,7 @@ struct CommittedEntries {
         yieldsToCommit = false
     }
 
-    /// Lets the applying that follows run to its end without a pause.
+    /// Removes the limit on reads, so that the following entries are applied without a pause.
     mutating func liftBudget() {
         budget = ReadBudget(units: .max)
         refilledUnits = 0
@@ -69,8 +69,8 @@ struct CommittedEntries {
     /// The entry that is applied next.
     var next: Entry? { batches.first?.entries[applied] }
 
-    /// The next entry has been applied.
-    /// - Returns: its batch, if it was the last one.
+    /// Moves past the entry that has just been applied.
+    /// - Returns: The entry's batch, if the entry was the last one in it.
     mutating func advance() -> ApplyWork? {
         guard let work = batches.first else { preconditionFailure("no entry is being applied") }
         bytesSinceSnapshot += work.entries[applied].data.count

@@ -7,7 +7,7 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-// From committed entries to applied ones and answered clients.
+// These methods apply committed entries and answer the clients that wait for them.
 extension Member {
     func applyCommitted(isBounded: Bool = true) {
         while context.failure == nil, let entry = entries.next, !(isBounded && mustWait(entry)) {
@@ -50,7 +50,8 @@ extension Member {
         applyCommitted()
     }
 
-    /// - Returns: false if the entry has no visible effect yet and has to be applied again in the next iteration.
+    /// Applies one committed entry.
+    /// - Returns: False if the entry has no visible effect yet, and has to be continued in the next iteration.
     private func apply(_ entry: Entry) throws(MemberError) -> Bool {
         switch entry.type {
         case .normal: return try applyCommand(entry)
@@ -81,10 +82,10 @@ extension Member {
         }
         if applied.isSkipped {
             integrity.entrySkipped(entry.index, context)
-            // The next entry is applied to a state that the other members do not have.
+            // Refuse the waiting clients now, because the next entry is applied to a state that no other member has.
             refuseClientsInQuarantine()
         }
-        // Also if its client has given up: the change was in the way of others until now.
+        // Release the write budget only now, even if the client has given up: the write has delayed others until now.
         admission.writeBudget.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
@@ -94,11 +95,12 @@ extension Member {
             return true
         }
         if let reads = applied.reads {
-            // The request's limit is one for the quorum's answer. A client that gives up cancels the reads.
+            // The reads get a new deadline, since the request timeout covers only the wait for the quorum. A client
+            // that gives up cancels the reads.
             finish(reads, for: waiter, until: context.latestEndOfRead)
         } else if case .client(let address) = waiter {
             answer(applied, address)
-            // The response of a physical compaction comes later, without them.
+            // The response to a physical compaction is sent later, and without the durations of the stages.
             if !applied.waitsForCompaction { reportStages(of: entry.index, since: since, to: address) }
         } else {
             complete(waiter, applied)
@@ -130,7 +132,7 @@ extension Member {
         }
     }
 
-    /// Ends what has waited for the entry, other than a client's plain change.
+    /// Completes the request that has waited for the entry, for any waiter other than a client's plain write.
     private func complete(_ waiter: RequestsAwaitingApply.Waiter, _ applied: AppliedEntry) {
         switch waiter {
         case .client: preconditionFailure("answered before")
@@ -155,7 +157,7 @@ extension Member {
         }
     }
 
-    /// Adds to the response how long a slow change took in each stage, or any change if all are traced.
+    /// Adds the duration of each stage to the response to a slow write, or to any write if all are traced.
     private func reportStages(of index: LogIndex, since: Instant, to address: RequestToken) {
         guard
             context.configuration.reportsStages || context.now - since >= context.configuration.slowRequest,
@@ -175,7 +177,7 @@ extension MemberContext {
 }
 
 extension NestedTxn {
-    /// The client's response in the store's own one.
+    /// Extracts the response to the client's transaction from the response to the transaction that wraps it.
     static func innerResponse(of response: ArraySlice<UInt8>) -> [UInt8] {
         do throws(WireError) { return try Self.response(response) } catch {
             preconditionFailure("the store has written a malformed response: \(error)")

@@ -17,14 +17,14 @@ extension MemberContext {
         guard mayDropRanges || isFull else { return false }
         let command = try decode { () throws(WireError) in try TxnCommand(txn) }
         let isNested = mayDropRanges && command.readsRevisions
-        // Older members accept nested puts despite the alarm.
+        // Refuse nested puts here, because older etcd members would apply them despite the NOSPACE alarm.
         if isFull, isNested || command.depth > 1, QuotaCost.txn(command) > 0 { throw .noSpace }
         return isNested
     }
 
-    /// Issues simple tokens in the form that the other members accept.
+    /// Chooses the form of simple tokens that all other members accept.
     func chooseTokenForm() {
-        // Every Martlet accepts the older form.
+        // Only the versions of etcd members matter, because every Martlet accepts the older form.
         let oldest = applier.cluster.members.filter { !peers.isMartlet($0.id) }
             .compactMap { peers.version(of: $0.id).flatMap { try? SemanticVersion(parsing: $0) } }.min()
         let isNew = oldest.map { $0 >= SemanticVersion(major: 3, minor: 5, patch: 3) } ?? false
@@ -52,7 +52,7 @@ package enum TxnDifference: String, CaseIterable {
     package static let consistentRanges = SemanticVersion(major: 3, minor: 7)
 
     package func concerns(_ version: SemanticVersion) -> Bool {
-        // By minor version, the first patch release without the difference.
+        // The table maps a minor version to its first patch release that no longer has the difference.
         let corrected: [Int: Int] =
             switch self {
             case .rights: [4: 42, 5: 28, 6: 9]

@@ -9,8 +9,9 @@ internal import MartletMVCC
 package typealias ProposalKind = InternalRequest.Kind
 
 extension InternalRequest.Kind {
-    /// The encoded `InternalRaftRequest` with `message` and the ID under which the request waits for its result.
-    /// - Parameter identity: the client's, while authentication is on.
+    /// Returns the encoded `InternalRaftRequest` that carries `message`, with the ID under which the request waits for
+    /// its result.
+    /// - Parameter identity: The client's identity, while authentication is on.
     package func entry(
         _ message: [UInt8], requestID: UInt64, identity: ClientIdentity = .anonymous
     ) -> [UInt8] {
@@ -44,18 +45,18 @@ extension InternalRequest.Kind {
 // MARK: - Cost against the quota
 
 extension InternalRequest.Kind {
-    /// An upper bound of the cost, computed without decoding; nil when the change is free.
+    /// Returns an upper bound of the write's cost against the quota, without decoding it, or nil if the write is free.
     package func costBound(_ message: [UInt8]) -> Int64? {
         switch self {
         case .put: Int64(message.count) + 256
         case .leaseGrant: Int64(QuotaCost.lease)
-        // An operation has at least 4 bytes and costs 256 beyond its content.
+        // Each operation of a transaction has at least 4 bytes, and costs 256 bytes more than its content.
         case .txn: Int64(message.count) * 65
         default: nil
         }
     }
 
-    /// An estimate of the bytes that the change adds to the backend file.
+    /// Returns an estimate of the bytes that the write adds to the backend file.
     package func cost(_ message: [UInt8]) throws(WireError) -> Int64 {
         switch self {
         case .put: Int64(QuotaCost.put(try PutCommand(message)))
@@ -65,7 +66,7 @@ extension InternalRequest.Kind {
         }
     }
 
-    /// The puts of the change, in all branches of a transaction.
+    /// Returns the puts of the write, from all branches if it is a transaction.
     func puts(in message: [UInt8]) throws(WireError) -> [PutCommand] {
         switch self {
         case .put: [try PutCommand(message)]
@@ -77,14 +78,14 @@ extension InternalRequest.Kind {
 
 // MARK: - Messages that a member proposes itself
 
-/// The bodies of a member's own proposals.
+/// Encodes the request messages that a member proposes itself.
 package enum InternalRequestEncoder {
-    /// `AlarmRequest`: raises or clears NOSPACE for a member.
+    /// Encodes an `AlarmRequest` that raises or clears NOSPACE for a member.
     package static func noSpaceAlarm(of member: MemberID, raised: Bool) -> [UInt8] {
         alarm(.noSpace, of: member, raised: raised)
     }
 
-    /// `AlarmRequest`: raises or clears an alarm for a member.
+    /// Encodes an `AlarmRequest` that raises or clears an alarm for a member.
     package static func alarm(_ kind: AlarmKind, of member: MemberID, raised: Bool) -> [UInt8] {
         assert(kind != .none, "an alarm without a kind would change all of them")
         var out: [UInt8] = []
@@ -94,7 +95,7 @@ package enum InternalRequestEncoder {
         return out
     }
 
-    /// `ClusterMemberAttrSetRequest`: a member's name and client URLs.
+    /// Encodes a `ClusterMemberAttrSetRequest` with a member's name and client URLs.
     package static func attributes(of member: MemberID, name: String, clientURLs: [String]) -> [UInt8] {
         assert(member != .none, "members refuse attributes of no member")
         var attributes: [UInt8] = []
@@ -106,7 +107,7 @@ package enum InternalRequestEncoder {
         return out
     }
 
-    /// `LeaseGrantRequest`.
+    /// Encodes a `LeaseGrantRequest`.
     package static func leaseGrant(_ id: LeaseID, timeToLive: Int64) -> [UInt8] {
         assert(id != .none, "the member that proposes a lease chooses its ID")
         var out: [UInt8] = []
@@ -115,14 +116,14 @@ package enum InternalRequestEncoder {
         return out
     }
 
-    /// `LeaseRevokeRequest`.
+    /// Encodes a `LeaseRevokeRequest`.
     package static func leaseRevoke(_ id: LeaseID) -> [UInt8] {
         var out: [UInt8] = []
         Wire.appendVarintField(1, UInt64(bitPattern: id.rawValue), to: &out)
         return out
     }
 
-    /// `LeaseCheckpointRequest`.
+    /// Encodes a `LeaseCheckpointRequest`.
     package static func leaseCheckpoint(_ checkpoints: [LeaseCheckpoint]) -> [UInt8] {
         assert(!checkpoints.isEmpty, "an entry would change no lease")
         var out: [UInt8] = []
@@ -137,7 +138,7 @@ package enum InternalRequestEncoder {
         return out
     }
 
-    /// `ClusterVersionSetRequest`: the version that all members support, such as `3.7.0`.
+    /// Encodes a `ClusterVersionSetRequest` with the version that all members support, such as `3.7.0`.
     package static func clusterVersion(_ version: String) -> [UInt8] {
         assert(version.split(separator: ".").count == 3, "an etcd exits when it applies the version \(version)")
         var out: [UInt8] = []
@@ -145,7 +146,7 @@ package enum InternalRequestEncoder {
         return out
     }
 
-    /// `DowngradeInfoSetRequest`.
+    /// Encodes a `DowngradeInfoSetRequest`.
     package static func downgrade(enabled: Bool, target: String) -> [UInt8] {
         assert(!enabled || target.split(separator: ".").count == 3, "members refuse a downgrade to \"\(target)\"")
         var out: [UInt8] = []

@@ -5,20 +5,22 @@ internal import MartletEtcdProto
 internal import Platform
 internal import RaftCore
 
-/// Entries that are proposed together at the end of the iteration, and the requests that wait until theirs is applied.
+/// Collects an iteration's entries so that they are proposed together, and tracks the requests that wait until their
+/// entries are applied.
 ///
 /// Invariant: each queued entry has an ID.
 struct Proposals {
-    /// Of this iteration, or of earlier ones while no leader is known.
+    /// The queued entries. They stay beyond their iteration only while raft has no leader to take them.
     private var entries: [[UInt8]] = []
     private var ids: [UInt64] = []
     var awaitingApply = RequestsAwaitingApply()
-    /// The last request that raft has taken, and the term in which it did.
+    /// The ID of the last request that raft accepted, and the term in which it did.
     private var lastSubmitted: (id: UInt64, term: Term)?
-    /// The last one of former terms, until their deadlines have been shortened.
+    /// The ID of the last request that raft accepted in an earlier term. It is cleared once the deadlines of those
+    /// requests have been shortened.
     private var lastOfFormerTerms: UInt64?
 
-    /// Entries that wait for a leader.
+    /// The number of entries that wait for a leader.
     var queuedCount: Int { entries.count }
 
     mutating func queue(_ entry: [UInt8], _ id: UInt64) {
@@ -31,9 +33,9 @@ struct Proposals {
     /// The IDs of the queued entries. O(queued).
     var queuedIDs: Set<UInt64> { Set(ids) }
 
-    /// Hands all queued entries to `propose` in one step. They stay queued while there is no leader; their deadlines
-    /// end them if none appears.
-    /// - Throws: another reason for which raft refused them; they are dropped.
+    /// Hands all queued entries to `propose` in one step. They stay queued while there is no leader, until their
+    /// deadlines pass.
+    /// - Throws: Any other error with which raft refused the entries. They are then dropped.
     mutating func submit(in term: Term, _ propose: ([[UInt8]]) throws(ProposalError) -> Void) throws(ProposalError) {
         assert(entries.count == ids.count, "\(entries.count) entries have \(ids.count) IDs")
         guard !entries.isEmpty else { return }
@@ -56,7 +58,8 @@ struct Proposals {
         lastSubmitted = nil
     }
 
-    /// Lets the clients' changes that raft took before `term` expire at `deadline`, once. IDs increase.
+    /// Shortens to `deadline`, once, the deadlines of the client writes that raft accepted before `term`. This relies
+    /// on request IDs increasing.
     mutating func limit(before term: Term, to deadline: Instant) {
         noteTerm(term)
         if let last = lastOfFormerTerms.take() { awaitingApply.limitClients(through: last, to: deadline) }
@@ -90,10 +93,11 @@ extension MemberContext {
         }
     }
 
-    /// A change that a former leader had and that is not applied with its successor's first entry is lost, unless a
-    /// member is still passing it on. Its client learns soon that the outcome is unknown, and can go on.
+    /// Shortens the deadlines of writes that went to a former leader. Such a write is lost if it was not applied with
+    /// the new leader's first entry, unless a member is still forwarding it. Its client thus learns early that the
+    /// outcome is unknown.
     ///
-    /// A transfer for priority is between sites, where passing on a large change takes many round trips.
+    /// Priority transfers are exempt: they cross sites, where forwarding a large write takes many round trips.
     func limitProposalsOfFormerTerms() {
         guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed, health.handedOverTerm != node.term else {
             return
@@ -101,8 +105,8 @@ extension MemberContext {
         proposals.limit(before: node.term, to: now + configuration.electionTimeout / 2)
     }
 
-    /// Queues an entry of the member's own.
-    /// - Parameter entry: makes the entry for a request ID.
+    /// Queues an entry that the member proposes itself.
+    /// - Parameter entry: Encodes the entry for a given request ID.
     func propose(own: RequestsAwaitingApply.OwnProposal, until deadline: Instant, _ entry: (UInt64) -> [UInt8]) {
         assert(deadline > now, "a proposal of the member has expired before it is made")
         let id = ids.next()
@@ -110,14 +114,14 @@ extension MemberContext {
         proposals.awaitingApply.insert(id, .own(own), since: now, deadline: deadline)
     }
 
-    /// Proposes changes that only a leader makes, now or not at all.
-    /// - Returns: the request IDs; nil when raft refuses them now.
+    /// Proposes entries that only a leader may propose. They are never queued or forwarded.
+    /// - Returns: The request IDs, or nil if raft does not accept the entries now.
     @discardableResult
     func proposeAsLeader(_ messages: [(kind: ProposalKind, message: [UInt8])]) -> [UInt64]? {
         assert(!messages.isEmpty, "the leader has nothing to propose")
         guard node.isLeader || configuration.has(.revokeAsFormerLeader) else { return nil }
         let auth = applier.auth
-        // A lease may hold keys of any user.
+        // The entries run as root, because a lease may hold the keys of any user.
         let identity =
             auth.isEnabled ? ClientIdentity(user: AuthStore.rootUser, revision: auth.revision) : .anonymous
         let numbers = messages.map { _ in ids.next() }

@@ -2,31 +2,31 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// Proposals that followers have forwarded while leadership was changing hands. Raft drops them, and their clients
-/// would wait for a timeout: a follower cannot send one again, since it cannot know that the first is lost. So the
-/// member that has it keeps it, and passes it on once.
+/// Holds the proposals that followers forward while leadership is changing. Raft drops them, and their clients would
+/// wait for a timeout: a follower cannot resend a proposal, since it cannot know that the first copy is lost. So the
+/// member that received the proposal keeps it, and passes it on once.
 struct ProposalsAwaitingLeader {
     private static let byteLimit: Int = 64 << 20
-    /// Counted for each entry besides its data.
+    /// The memory overhead that is counted for each entry in addition to its data.
     private static let entryBytes: Int = 128
 
     private var held: [(message: Message, bytes: Int, until: Instant)] = []
     private var bytes: Int = 0
 
-    /// - Returns: false if the proposal is dropped.
+    /// Keeps a forwarded proposal that raft has refused, and returns false if it has to be dropped instead.
     mutating func hold(_ message: Message, refusedFor reason: ProposalError, _ context: MemberContext) -> Bool {
         if context.configuration.has(.dropForwardedProposals) { return false }
         let size: Int = message.entries.reduce(0) { $0 + $1.data.count + Self.entryBytes }
         guard reason.endsWithLeaderChange, bytes + size <= Self.byteLimit else { return false }
         var own: Message = message
-        // The next leader may be the member that has sent it.
+        // Make this member the sender, because the next leader may be the member that forwarded the proposal.
         own.from = context.localID
         held.append((own, size, context.now + context.configuration.electionTimeout * 2))
         bytes += size
         return true
     }
 
-    /// Hands raft those that it takes now, in their order.
+    /// Hands the held proposals to raft in order, as far as raft accepts them now, and drops the expired ones.
     mutating func submit(_ context: MemberContext) {
         var done: Int = 0
         for (message, size, until) in held {

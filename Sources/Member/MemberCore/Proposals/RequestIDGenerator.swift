@@ -9,14 +9,16 @@ public struct RequestIDGenerator: Sendable {
 
     private static let suffixMask: UInt64 = (1 << 48) - 1
 
-    /// - Parameter unixMilliseconds: when the member started; later than the last ID's time of an earlier start.
+    /// Creates the generator for one run of a member.
+    /// - Parameter unixMilliseconds: The member's start time. It must be later than the time in the last ID of any
+    ///   earlier run.
     public init(member: MemberID, unixMilliseconds: Int64) {
         assert(member != .none, "another member without an ID would generate the same request IDs")
         prefix = (member.rawValue & 0xFFFF) << 48
         suffix = (UInt64(bitPattern: unixMilliseconds) << 8) & Self.suffixMask
     }
 
-    /// The next ID; never 0 for a member whose low 16 bits are not all 0.
+    /// Returns the next ID. It is never 0 unless the low 16 bits of the member's ID are all 0.
     public mutating func next() -> UInt64 {
         suffix = (suffix + 1) & Self.suffixMask
         return prefix | suffix

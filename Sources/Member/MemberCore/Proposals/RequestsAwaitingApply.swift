@@ -4,14 +4,14 @@ package import Platform
 
 /// Proposals that wait to be applied, by request ID.
 package struct RequestsAwaitingApply {
-    /// What waits for a proposal.
+    /// The client or internal task that waits for a proposal to be applied.
     package enum Waiter: Sendable {
         case client(RequestToken)
         /// A client whose transaction was proposed inside another one (`NestedTxn`).
         case nestedTxn(RequestToken)
         /// A client that waits for a change of the membership.
         case membership(RequestToken, MembershipAnswer)
-        /// A lease that is renewed once a checkpoint has reset its remaining time.
+        /// A lease renewal that waits until a lease checkpoint has reset the lease's remaining time.
         case renewal(LeaseWaiter)
         /// A client that has started or cancelled a downgrade.
         case downgrade(RequestToken)
@@ -19,13 +19,13 @@ package struct RequestsAwaitingApply {
         case own(OwnProposal)
     }
 
-    /// The response to a client when its change of the membership has been applied.
+    /// The kind of response that a client gets when its membership change has been applied.
     package enum MembershipAnswer: Sendable, Equatable {
-        /// The members, and the new one.
+        /// The response has the member list and the new member.
         case added(MemberID)
-        /// The members.
+        /// The response has only the member list.
         case changed
-        /// The members; a learner has become a voter.
+        /// The response has the member list, in which a learner has become a voter.
         case promoted
     }
 
@@ -35,7 +35,7 @@ package struct RequestsAwaitingApply {
         case clusterVersion
         case downgradeEnd
         case alarm
-        /// An alarm that members' data differ.
+        /// The member raises or clears the CORRUPT alarm, which says that members' data differ.
         case corruptAlarm
     }
 
@@ -49,12 +49,12 @@ package struct RequestsAwaitingApply {
     package struct Expired {
         package var id: UInt64
         package var waiter: Waiter
-        /// When it arrived.
+        /// The time at which the request arrived.
         package var since: Instant
     }
 
     private var byID: [UInt64: Pending] = [:]
-    /// A lower bound of all pending deadlines.
+    /// No pending request has a deadline before this time.
     private var earliestDeadline = Instant(nanoseconds: .max)
 
     package init() {}
@@ -72,12 +72,12 @@ package struct RequestsAwaitingApply {
 
     package mutating func remove(_ id: UInt64) -> Waiter? { byID.removeValue(forKey: id)?.waiter }
 
-    /// - Returns: the waiter, and when its request arrived.
+    /// Removes a pending request, and returns its waiter and its arrival time.
     package mutating func take(_ id: UInt64) -> (waiter: Waiter, since: Instant)? {
         byID.removeValue(forKey: id).map { ($0.waiter, $0.since) }
     }
 
-    /// Brings forward the deadlines of clients that wait for changes of the data, up to an ID. O(pending).
+    /// Shortens the deadlines of clients that wait for writes with request IDs up to `last`. Takes O(pending).
     mutating func limitClients(through last: UInt64, to deadline: Instant) {
         for (id, pending) in byID.filter({ $0.key <= last && $0.value.deadline > deadline }) {
             switch pending.waiter {
@@ -89,7 +89,8 @@ package struct RequestsAwaitingApply {
         }
     }
 
-    /// Removes and returns what is due, in the order of the IDs. O(1) while nothing is due, otherwise O(pending).
+    /// Removes and returns the expired requests, in the order of their IDs. Takes O(1) while none has expired, and
+    /// otherwise O(pending).
     package mutating func removeExpired(at now: Instant) -> [Expired] {
         guard earliestDeadline <= now else {
             assert(byID.values.allSatisfy { $0.deadline > now }, "an expired request is not noticed")

@@ -1,10 +1,11 @@
 package import Base
 internal import MartletEtcdProto
 
-/// Requests of the v2 API, the only form in which etcd 3.4 takes a member's attributes and the cluster version. Each is
-/// encoded as the first field of an `InternalRaftRequest`. Format: docs/formats/backend.md, "Raft entries".
+/// Encodes requests of the v2 API, the only form in which etcd 3.4 accepts a member's attributes and the cluster
+/// version. Each is encoded as the first field of an `InternalRaftRequest`. The format is in docs/formats/backend.md,
+/// "Raft entries".
 package enum V2RequestEncoder {
-    /// `PUT /0/members/<id>/attributes`: a member's name and client URLs.
+    /// Encodes `PUT /0/members/<id>/attributes` with a member's name and client URLs.
     package static func attributes(
         of member: MemberID, name: String, clientURLs: [String], requestID: UInt64
     ) -> [UInt8] {
@@ -14,7 +15,7 @@ package enum V2RequestEncoder {
         return put("/0/members/\(member)/attributes", JSON.object(fields).text, requestID)
     }
 
-    /// `PUT /0/version`: the version that all members support.
+    /// Encodes `PUT /0/version` with the version that all members support.
     package static func clusterVersion(_ version: String, requestID: UInt64) -> [UInt8] {
         assert(version.split(separator: ".").count == 3, "an etcd exits when it applies the version \(version)")
         return put("/0/version", version, requestID)

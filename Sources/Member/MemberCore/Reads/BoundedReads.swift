@@ -26,8 +26,8 @@ public struct StateAge: Sendable, Equatable {
 }
 
 extension EtcdError {
-    /// The error for a read with a staleness limit that cannot be met.
-    /// - Parameter age: of the newest confirmed state; nil when there has been none since the start.
+    /// Returns the error for a read whose staleness limit cannot be met.
+    /// - Parameter age: The age of the newest confirmed state, or nil if none has been confirmed since the start.
     static func tooStale(age: Duration?, limit: Duration, reason: String) -> EtcdError {
         assert(age.map { $0 > limit } ?? true, "a state that is new enough is refused")
         func milliseconds(_ duration: Duration) -> String { "\(duration.inNanoseconds / 1_000_000) ms" }
@@ -51,7 +51,7 @@ package struct BoundedReads {
         var credentials: ClientCredentials = .none
         /// The maximum age of the state.
         package var limit: Duration
-        /// When the read is refused.
+        /// The time at which the read is refused if it still waits.
         package var deadline: Instant
 
         package init(
@@ -67,9 +67,9 @@ package struct BoundedReads {
     }
 
     private var waiting: [Read] = []
-    /// A lower bound of all deadlines; may be too early after a read was answered.
+    /// No waiting read has a deadline before this time. The bound may be too early after a read was answered.
     private var earliestDeadline: Instant?
-    /// A lower bound of all limits; may be too short after a read was answered.
+    /// No waiting read has a staleness limit below this one. The bound may be too short after a read was answered.
     private var shortestLimit: Duration?
 
     package init() {}
@@ -89,8 +89,8 @@ package struct BoundedReads {
         shortestLimit = min(shortestLimit ?? read.limit, read.limit)
     }
 
-    /// Whether some reads need a newer round than the one that began at `newest` and is not applied yet (nil: there is
-    /// none).
+    /// Returns whether a waiting read needs a new read-index round.
+    /// - Parameter newest: The start of the newest round that is not applied yet, or nil if there is none.
     package func needsRound(after newest: Instant?, at now: Instant) -> Bool {
         guard let shortestLimit else { return false }
         return newest.map { now - $0 > shortestLimit } ?? true
@@ -123,7 +123,7 @@ package struct BoundedReads {
         return taken
     }
 
-    /// O(waiting), in debug builds only.
+    /// Checks the cached bounds against the waiting reads. Takes O(waiting), in debug builds only.
     private func checkInvariants() {
         assert((earliestDeadline == nil) == waiting.isEmpty, "the member wakes for no read, or for none that waits")
         assert(

@@ -4,40 +4,41 @@ internal import MartletBackend
 internal import MartletMVCC
 internal import Platform
 
-/// Rows that reads wait for, to be brought into memory by a thread that may wait for the disk.
+/// A request to bring the rows that reads wait for into memory. It runs on a thread that may block on the disk.
 package struct RowFetch: Sendable {
-    /// More than a slice takes of one read's rows.
+    /// The maximum bytes that are fetched for one read, which is more than one slice of that read consumes.
     private static let bytesOfEachRead: Int = 1 << 20
 
     fileprivate let version: StoredVersion
     fileprivate let reads: [[Revision]]
     let scan: SurveyFetch?
 
-    /// Blocks. ``MemberEvent/rowsFetched`` has to follow.
+    /// Reads the rows into memory, blocking on the disk. The caller must then post ``MemberEvent/rowsFetched``.
     package func perform() {
         version.load(reads, limit: Self.bytesOfEachRead)
         scan?.perform()
     }
 }
 
-/// Finds the reads whose rows are not in memory, so that the member's iteration need not wait for the disk:
-/// docs/internals/storage.md, "A store that is larger than memory".
+/// Detects reads whose rows are not in memory, so that another thread can fetch them and the member's iteration need
+/// not wait for the disk. See docs/internals/storage.md, "A store that is larger than memory".
 ///
-/// Invariant: at most one fetch is under way.
+/// Invariant: at most one fetch is in flight.
 struct ColdRows {
-    /// The size of a slice while the store is cold, in units of `ReadBudget`. A single key waits for one such slice of
-    /// each long read.
+    /// The size of a slice while the store is cold, in units of `ReadBudget`. It is small because a read of a single
+    /// key waits for one such slice of each long read.
     static let sliceUnits: Int = 64
-    /// Asking the kernel costs a fifth of a read, so a warm store has only one read checked in this time.
+    /// While the store is warm, only one read is checked per interval, because asking the kernel whether rows are in
+    /// memory costs a fifth of a read.
     private static let checkInterval: Duration = .milliseconds(50)
-    /// After a row was missing, every read is checked for so long.
+    /// After a row was found missing from memory, the store counts as cold for this long, and every read is checked.
     private static let coldPeriod: Duration = .seconds(30)
-    /// Of a slice, while the store is warm.
+    /// The number of rows of a slice that are checked while the store is warm.
     private static let sampledRows: Int = 8
 
     private var nextCheck: Instant
     private var coldUntil: Instant
-    /// When the fetch under way began, and after how long that is logged again.
+    /// The start of the fetch in flight, and the duration at which it is next logged as stalled.
     private var fetch: (since: Instant, nextReport: Duration)?
 
     init(now: Instant) {
@@ -61,7 +62,7 @@ struct ColdRows {
         return isMissing
     }
 
-    /// - Returns: nil while another fetch is under way, or nothing waits for one.
+    /// Returns the fetch for all rows that are missing, or nil if another fetch is in flight or nothing needs one.
     mutating func beginFetch(for queue: inout ReadQueue, and scan: SurveyFetch?, _ context: MemberContext)
         -> RowFetch?
     {

@@ -10,20 +10,22 @@ package struct LinearizableReads {
     package struct Read: Sendable {
         package var address: RequestToken
         package var body: ClientRequest.Body
-        /// For the read index and the entries up to it.
+        /// The deadline for getting the read index and applying the entries up to it.
         package var deadline: Instant
-        /// For reading the keys then.
+        /// The deadline for reading the keys once the read index has been applied.
         package var readLimit: Instant
         package var identity: ClientIdentity
-        /// 0 for nil, which keeps a read within 128 bytes. Revisions count from 1.
+        /// The storage of `authorizedAt`, with 0 for nil, which keeps a read within 128 bytes. Auth revisions start at
+        /// 1.
         private let authRevision: UInt64
         var origin: Origin = .retry
 
         enum Origin: Sendable {
             case client(ClientCredentials)
-            /// A lease request that has passed its check, and did not reach a leader.
+            /// The read is a lease request that has passed its permission check but did not reach a leader.
             case retry
-            /// The leader's response to a lease request, which waits for the check of the client's rights.
+            /// The read carries the leader's response to a lease request, which waits for the client's permission
+            /// check.
             indirect case leader(LeaseResponse)
         }
 
@@ -45,9 +47,9 @@ package struct LinearizableReads {
         }
     }
 
-    /// After this time without an answer another round begins. The earlier ones may still get theirs.
+    /// If a round gets no answer within this time, another one begins. The earlier rounds may still be answered.
     package static let retryInterval: Duration = .milliseconds(500)
-    /// The most rounds under way. The answer to an older one would come after its reads' deadlines.
+    /// The maximum number of rounds in flight. The answer to an older round would come after its reads' deadlines.
     private static let roundLimit: Int = 32
 
     private struct Round {
@@ -56,18 +58,18 @@ package struct LinearizableReads {
         var reads: [Read]
     }
 
-    /// Arrived since the last round began.
+    /// The reads that have arrived since the last round began.
     private var queued: [Read] = []
-    /// The rounds under way, oldest first.
+    /// The rounds in flight, oldest first.
     private var rounds: [Round] = []
-    /// Confirmed, waiting for their index to be applied; indexes ascending.
+    /// The rounds that have their read index and wait for it to be applied, in ascending order of index.
     private var confirmed: [(index: LogIndex, started: Instant, reads: [Read])] = []
     /// How many rounds were confirmed since ``takeConfirmed(where:)``.
     private var unofferedRounds = 0
-    /// When the newest round began whose index has been applied: the state contains everything that was acknowledged
-    /// before then. Nil before the first.
+    /// The start of the newest round whose index has been applied, or nil before the first. The member's state contains
+    /// every write that was acknowledged before this time.
     package private(set) var stateAsOf: Instant?
-    /// Rounds without an answer when the next one began.
+    /// The number of rounds that were still unanswered when the next one began.
     package private(set) var slowRounds: UInt64 = 0
 
     package init() {}
@@ -78,14 +80,15 @@ package struct LinearizableReads {
 
     package mutating func enqueue(_ read: Read) { queued.append(read) }
 
-    /// Whether a round has its index, which is not applied yet.
+    /// Whether any round has its read index but still waits for it to be applied.
     var hasConfirmedRound: Bool { !confirmed.isEmpty }
 
-    /// When the newest round began that is not yet applied.
+    /// The start of the newest round that is not applied yet.
     package var newestRound: Instant? { rounds.last?.started ?? confirmed.last?.started }
 
-    /// Whether a round should begin: reads wait and none is under way, or the current one has timed out.
-    /// - Parameter isWanted: whether other reads need a round, too.
+    /// Returns whether a round should begin: reads wait, and either no round is in flight or the last one has timed
+    /// out.
+    /// - Parameter isWanted: Whether reads outside this queue need a round too.
     package func needsRound(at now: Instant, isWanted: Bool = false) -> Bool {
         let isWanted = isWanted || !queued.isEmpty
         guard let round = rounds.last else { return isWanted }
@@ -107,7 +110,7 @@ package struct LinearizableReads {
         rounds[0].reads.insert(contentsOf: oldest.reads, at: 0)
     }
 
-    /// A round has its index, which serves the reads of earlier rounds, too.
+    /// Records the read index of a round. That index also serves the reads of all earlier rounds.
     package mutating func confirm(_ id: UInt64, at index: LogIndex) {
         guard let place = rounds.firstIndex(where: { $0.id == id }) else { return }
         var finished: Round = rounds[place]
@@ -145,7 +148,7 @@ package struct LinearizableReads {
         return taken
     }
 
-    /// Removes and returns every read without an index: the leader has changed, or the member stops.
+    /// Removes and returns every read that has no read index yet, because the leader has changed or the member stops.
     package mutating func takeUnconfirmed() -> [Read] {
         let reads = rounds.flatMap(\.reads) + queued
         rounds = []

@@ -6,12 +6,14 @@ internal import MartletMVCC
 internal import Platform
 
 extension MemberContext {
-    /// When a read that begins now is given up, although its client still waits. It may have to visit the whole store.
+    /// The time at which a read that begins now is abandoned even if its client still waits. It allows for a read that
+    /// visits the whole store.
     var latestEndOfRead: Instant { now + MemberLimits.longestRead + applier.store.longestReading }
 }
 
-/// Ranges and read-only transactions. One that reads many keys is answered in slices, one slice in an iteration, so
-/// that it delays no other request. A response beyond its window is measured, and read in parts as the sink asks.
+/// Answers ranges and read-only transactions. A read of many keys runs in slices, one per iteration, so that it delays
+/// no other request. A response larger than the read's part size is measured first, and then read in parts as the sink
+/// requests them.
 struct RangeReads {
     /// The pause between two slices, in which other requests are served.
     private static let pause: Duration = .microseconds(50)
@@ -19,16 +21,17 @@ struct RangeReads {
     private let sliceUnits: Int
     private var cold: ColdRows
     private var queue = ReadQueue()
-    /// See `ClientLimits`.
+    /// The memory limits for all unfinished responses and, in `keptBytes`, for one range; see `ClientLimits`.
     private let unfinishedBytes: Int
     private let keptBytes: Int
     private var pinnedRevisions = RevisionPins()
     private let plannedRows: Int?
-    /// One for each plan that a sink has not finished with.
+    /// One pin for each `RangePlan` that a sink has not finished yet.
     private var plans: RevisionPins = RevisionPins()
-    /// The store that a snapshot has replaced, while ranges that began on it last. The new one may lack their history.
+    /// The store that a snapshot has replaced. It is kept while ranges that began on it continue, because the new store
+    /// may lack their history.
     private var replaced: (store: KeyValueStore, pins: RevisionPins)?
-    /// What may still be read in this iteration.
+    /// The read budget that is left in this iteration.
     private var budget = ReadBudget(units: 0)
     private var nextSlice: Instant
 
@@ -44,17 +47,17 @@ struct RangeReads {
 
     var count: Int { queue.count }
 
-    /// When the next slice is due; nil while nothing waits.
+    /// The time at which the next slice is due, or nil while no read can proceed.
     var due: Instant? { queue.hasNext(holding: unfinishedBytes) ? nextSlice : nil }
 
     mutating func beginIteration() { budget = ReadBudget(units: MemberLimits.readsPerIteration) }
 
     // MARK: Requests
 
-    /// Answers a read of keys from the applied state, or begins to.
+    /// Answers a read of keys from the applied state, or begins to if it takes several slices.
     /// - Parameters:
-    ///   - caller: its rights have been checked against that state.
-    ///   - age: the bound on the state's age that the response has to keep.
+    ///   - caller: The client, whose rights have been checked against the applied state.
+    ///   - age: The staleness limit that the response has to meet.
     mutating func answer(
         _ body: ClientRequest.Body, to address: RequestToken, of caller: Caller?, until deadline: Instant,
         _ age: StateAge?, _ context: MemberContext
@@ -72,7 +75,7 @@ struct RangeReads {
         begin(read(), context)
     }
 
-    /// The same for a range that has been decoded.
+    /// Answers a range that is already decoded from the applied state, or begins to if it takes several slices.
     mutating func answerRange(
         _ command: RangeCommand, in request: [UInt8], to address: RequestToken, of caller: Caller?,
         until deadline: Instant, _ context: MemberContext
@@ -82,7 +85,7 @@ struct RangeReads {
         beginRange(read, command, in: request, context)
     }
 
-    /// Begins a read that has waited. It shows the state as it is now, so the rights of that state count.
+    /// Begins a read that has waited in the queue. It shows the current state, so its rights are checked again.
     private mutating func beginQueued(_ read: AwaitedRead, _ context: MemberContext) {
         guard let body = read.body else { preconditionFailure("the reads of a change begin with the change") }
         do throws(EtcdError) { try context.authorizeAgain(body, for: read.caller) } catch {
@@ -143,36 +146,37 @@ struct RangeReads {
         }
     }
 
-    /// Nil unless the request continues a range that began on the replaced store.
+    /// Returns the replaced store if the request continues a range that began on it, and otherwise nil.
     private func replacedStore(for body: ClientRequest.Body?) -> KeyValueStore? {
         guard let replaced, case .rangePart(let cursor)? = body, replaced.pins.contains(cursor.pin) else { return nil }
         return replaced.store
     }
 
-    /// A slice of one read.
+    /// Returns the budget for one slice of a read.
     private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
         let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
         return ReadBudget(units: units, window: partSize(of: read))
     }
 
     private func partSize(of read: AwaitedRead) -> Int {
-        // The inner response can be found only in the whole of the outer one.
+        // A nested transaction's response is never split, because the inner response can be extracted only from the
+        // complete outer one.
         if read.isNested { return .max }
         return read.address.partSize > 0 ? Int(read.address.partSize) : read.body == nil ? .max : keptBytes
     }
 
-    /// Leaves the reading of the rows to the sink.
-    /// - Returns: false if the range is not suited, or too many plans are under way.
+    /// Answers a read with a `RangePlan`, so that the sink reads the rows instead of the member.
+    /// - Returns: False if the range is not suited to a plan, or too many plans are in flight.
     private mutating func answer(
         _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
         var slice: ReadBudget = ReadBudget(units: sliceUnits, window: partSize(of: read))
-        // The wait for a thread would count against a bound on the age.
+        // A read with a staleness limit gets no plan, because the wait for a thread would count against that limit.
         guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
-            // No fetch reads the replaced store's file.
+            // A cold store is read through fetches instead, except a replaced store, whose file no fetch reads.
             !cold.isCold(at: context.now) || read.replacedStore != nil
         else { return false }
-        // A plan that fails has cost as much.
+        // Charge the budget even if no plan results, because the attempt has cost as much.
         defer { budget.use(slice) }
         guard let plan = plan(plannedRows, &slice) else { return false }
         plans.insert(plan.pin, of: read.address.sink, at: context.now)
@@ -237,8 +241,8 @@ struct RangeReads {
         }
     }
 
-    /// Continues with the reads of a transaction whose changes have been applied.
-    /// - Parameter isNested: whether the response is that of a ``NestedTxn``.
+    /// Queues the reads of a transaction whose writes have been applied.
+    /// - Parameter isNested: Whether the response is that of a ``NestedTxn``.
     mutating func finish(
         _ run: ReadRun, for address: RequestToken, until deadline: Instant, isNested: Bool = false,
         _ context: MemberContext
@@ -308,7 +312,7 @@ struct RangeReads {
         }
     }
 
-    /// - Returns: whether the response is complete.
+    /// Reads the next slice of `run`, and returns whether the response is complete.
     private mutating func readSlice(
         of run: ReadRun, _ read: AwaitedRead, _ context: MemberContext
     ) throws(StoreError) -> Bool {
@@ -320,7 +324,7 @@ struct RangeReads {
         return try run.step(in: store, &slice, keeping: partSize)
     }
 
-    /// The rows that reads wait for, unless others are being fetched.
+    /// Returns a fetch of the rows that reads wait for, or nil if none is needed or another fetch is in flight.
     mutating func takeFetch(with scan: SurveyFetch?, _ context: MemberContext) -> RowFetch? {
         queue.isEmpty && scan == nil ? nil : cold.beginFetch(for: &queue, and: scan, context)
     }
@@ -338,17 +342,17 @@ struct RangeReads {
         for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
     }
 
-    /// Recalls the responses on the replaced store, and frees its index and file when they have ended. Called once a
-    /// tick.
-    /// - Parameter isUrgent: whether the disk or the memory is needed. The responses then continue on the current
-    ///   store, if that has their history.
+    /// Revokes the pins on the replaced store, and frees that store's index and file once their responses have ended.
+    /// The member calls this once a tick.
+    /// - Parameter isUrgent: Whether the disk space or memory is needed now. The responses then continue on the current
+    ///   store, if it has their history.
     mutating func releaseReplacedStore(isUrgent: Bool, _ context: MemberContext) {
         _ = replaced?.pins.revoke(before: .max, idleTimeout: MemberLimits.pinDuration, context)
         if isUrgent || replaced?.pins.isNeeded(before: .max) == false { replaced = nil }
     }
 
-    /// A snapshot has replaced `former`. Reads that are bound to their revision continue on it: ranges in parts, and
-    /// the reads of an applied transaction. The others start over with the new store.
+    /// Handles the replacement of the store `former` by a snapshot. Reads that are bound to their revision continue on
+    /// `former`: ranges in parts, and the reads of an applied transaction. Other reads restart on the new store.
     mutating func storeReplaced(_ former: KeyValueStore) {
         replaced = pinnedRevisions.count > 0 ? (former, pinnedRevisions) : nil
         pinnedRevisions = RevisionPins()
@@ -373,7 +377,8 @@ struct RangeReads {
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
-    /// A compaction no longer waits for slow clients: see ``RevisionPins/recall(before:patience:_:)``.
+    /// Revokes the pins that block a compaction, and logs how many responses of slow clients fail as a result. See
+    /// ``RevisionPins/revoke(before:idleTimeout:_:)``.
     mutating func revokePins(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) {
         let count: Int = pinnedRevisions.revoke(before: revision, idleTimeout: idleTimeout, context)
         guard count > 0 else { return }
@@ -382,7 +387,8 @@ struct RangeReads {
             ["compact-revision": "\(revision)", "ranges": "\(count)"])
     }
 
-    /// Whether a read needs history from before `revision`. A plan does not: it holds a version of the file.
+    /// Returns whether any read needs history from before `revision`. A plan never does, because it holds its own
+    /// version of the file.
     func needsHistory(before revision: Int64) -> Bool {
         queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision)
     }

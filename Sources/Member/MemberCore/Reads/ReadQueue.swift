@@ -10,45 +10,46 @@ struct AwaitedRead {
     var deadline: Instant
     /// The staleness limit that the response must meet.
     var age: StateAge?
-    /// The request; nil for the reads of a change, which has been applied.
+    /// The request, or nil for the reads of a write transaction that has already been applied.
     var body: ClientRequest.Body?
-    /// Whose rights are checked whenever the request takes its revision; nil for the reads of a change.
+    /// The client whose rights are checked whenever the request picks its revision, or nil for the reads of a write
+    /// transaction.
     var caller: Caller?
-    /// Nil before the first slice.
+    /// The progress of the read, or nil before its first slice.
     var run: ReadRun?
     /// The store that `run` reads, if a snapshot has replaced it.
     var replacedStore: KeyValueStore?
-    /// Whether the request is inside another one in the log: see ``NestedTxn``.
+    /// Whether the transaction is wrapped in another one in the log; see ``NestedTxn``.
     var isNested = false
     var rows: Rows = .unchecked
 
-    /// Whether the rows of its next slice are in memory; see ``ColdRows``.
+    /// The state of fetching the rows of a read's next slice into memory; see ``ColdRows``.
     enum Rows { case unchecked, missing, requested, fetched }
 
-    /// Whether it has been among the active reads of the ``ReadQueue``. It then stays there until it ends.
+    /// Whether the read has become one of the active reads of the ``ReadQueue``. It then stays active until it ends.
     var hasPlace: Bool = false
 
     fileprivate var waitsForRows: Bool { rows == .missing || rows == .requested }
 }
 
-/// Reads that take more than one slice. The slices are distributed round-robin among the clients, however many reads
-/// each has.
+/// Schedules the reads that take more than one slice. The slices are distributed round-robin among the clients, however
+/// many reads each client has.
 ///
-/// The number of active reads is limited, and lower if their responses take much memory. A client gets another place
-/// only while it has fewer than are free. All work for a slice is O(`underWay`).
+/// The number of active reads is limited, and is lower if their responses take much memory. A client gets a further
+/// active slot only while it holds fewer slots than are free. Scheduling a slice takes O(`activeLimit`).
 struct ReadQueue {
     /// The maximum number of active reads.
     static let activeLimit = 64
 
-    /// The active reads; those of each client in the order of their next slices.
+    /// The active reads. The reads of each client are in the order in which they get their next slices.
     private var active: [AwaitedRead] = []
     /// The clients of `active`, in the order of their next slices.
     private var roundRobin: [ClientKey] = []
     private var waiting: [ClientKey: FIFO<AwaitedRead>] = [:]
-    /// The clients of `waiting`, in the order in which they get free places.
+    /// The clients of `waiting`, in the order in which they get free active slots.
     private var waitingClients = FIFO<ClientKey>()
     private var waitingCount = 0
-    /// Reads that their clients have cancelled; they end at their next slice.
+    /// The reads that their clients have cancelled. Each ends at its next slice.
     private var cancelled: Set<RequestToken> = []
 
     var count: Int { active.count + waitingCount }
@@ -60,7 +61,7 @@ struct ReadQueue {
         if waiting[client] == nil { waitingClients.append(client) }
         var read: AwaitedRead = read
         read.rows = .unchecked
-        // Only the memory of active reads is bounded, so this one begins again when it gets a place.
+        // Only the memory of active reads is bounded, so this read drops its progress and restarts once it is active.
         if read.body != nil { read.run = nil }
         waiting[client, default: FIFO()].append(read)
         waitingCount += 1
@@ -87,7 +88,7 @@ struct ReadQueue {
     func hasNext(holding limit: Int) -> Bool { !active.isEmpty && next(holding: limit) != nil }
 
     /// Removes and returns the read that gets the next slice.
-    /// - Parameter limit: bytes of unfinished responses in memory, above which the longest one is finished first.
+    /// - Parameter limit: The bytes of unfinished responses in memory above which the largest one is finished first.
     mutating func takeNext(holding limit: Int) -> AwaitedRead? {
         guard let next = next(holding: limit) else { return nil }
         let read = active.remove(at: next)
@@ -106,7 +107,7 @@ struct ReadQueue {
         checkInvariants()
     }
 
-    /// - Returns: the active reads whose state it has changed.
+    /// Moves the active reads whose rows are in the state `former` to `state`, and returns those reads.
     mutating func advance(from former: AwaitedRead.Rows, to state: AwaitedRead.Rows) -> [AwaitedRead] {
         var changed: [AwaitedRead] = []
         for position in active.indices where active[position].rows == former {
@@ -116,9 +117,10 @@ struct ReadQueue {
         return changed
     }
 
-    /// Gives the places of finished reads to waiting ones.
+    /// Gives the active slots of finished reads to waiting reads.
     mutating func refill() {
-        // Each client that gets no place has active reads, so there are fewer such clients than iterations.
+        // A client that gets no slot already has active reads, so there are fewer such clients than passes of this
+        // loop.
         for _ in 0..<Self.activeLimit where active.count < Self.activeLimit {
             guard let client = waitingClients.popFirst() else { break }
             let read = hasPlace(for: client) ? waiting[client]?.popFirst() : nil
@@ -133,13 +135,13 @@ struct ReadQueue {
         checkInvariants()
     }
 
-    /// Ends a read at its next slice. Most cancellations are of other calls, so old ones make room.
+    /// Marks a read to end at its next slice. Most cancellations concern other calls, so the set is cleared when full.
     mutating func cancel(_ address: RequestToken) {
         if cancelled.count >= ClientLimits.requests { cancelled = [] }
         cancelled.insert(address)
     }
 
-    /// Whether a read has been cancelled; clears the record.
+    /// Returns whether a read has been cancelled, and forgets the cancellation.
     mutating func takeCancellation(of address: RequestToken) -> Bool {
         !cancelled.isEmpty && cancelled.remove(address) != nil
     }

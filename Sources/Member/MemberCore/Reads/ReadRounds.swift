@@ -6,29 +6,30 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// Reads that wait until this member's state is confirmed to be new enough. One read index serves the linearizable
-/// reads and those with a bound on the state's age (docs/using/guarantees.md).
+/// Holds the reads that wait until this member's state is confirmed to be recent enough. One read index serves both the
+/// linearizable reads and those with a staleness limit (docs/using/guarantees.md).
 struct ReadRounds {
     private var linearizable = LinearizableReads()
     private var bounded = BoundedReads()
-    /// Reads that first wait for a write of the member's own log, each with its number once it is handed out.
+    /// The reads that first wait for a write to the member's own WAL. Each gets that write's sequence number once the
+    /// write is handed out.
     private var awaitingLog: [(read: LinearizableReads.Read, sequence: UInt64?)] = []
 
-    /// Read indexes that got no response in time.
+    /// The number of read index requests that got no response in time.
     var slowRounds: UInt64 { linearizable.slowRounds }
     /// Whether any read index has been applied since the start.
     var hasAppliedReadIndex: Bool { linearizable.stateAsOf != nil }
-    /// When the next bounded read is refused.
+    /// The earliest time at which a read with a staleness limit may have to be refused.
     var nextDeadline: Instant? { bounded.nextDeadline }
 
     var count: Int { linearizable.count + bounded.count + awaitingLog.count }
 
     mutating func enqueue(_ read: LinearizableReads.Read) { linearizable.enqueue(read) }
 
-    /// Takes in a read that is to show that the log works, also in a cluster without changes.
+    /// Queues a read that first waits for a WAL write, to prove that the WAL works even in a cluster without writes.
     mutating func enqueue(behindWrite read: LinearizableReads.Read) { awaitingLog.append((read, nil)) }
 
-    /// The write for such reads, if new ones have come. Raft must have nothing ready.
+    /// Returns a WAL write for the reads that wait for one, if new ones have arrived. Raft must have nothing ready.
     mutating func takeWrite(_ context: MemberContext) -> WALWork? {
         guard let last = awaitingLog.last, last.sequence == nil, context.failure == nil else { return nil }
         let work: WALWork = context.node.rewriteHardState()
@@ -42,7 +43,7 @@ struct ReadRounds {
         awaitingLog.removeFirst(count)
     }
 
-    /// Refuses the reads that wait for the log, and for which the condition holds.
+    /// Refuses those reads that wait for a WAL write and for which `isMeant` returns true.
     mutating func refuseAwaitingLog(
         _ error: EtcdError, _ context: MemberContext, where isMeant: (LinearizableReads.Read) -> Bool = { _ in true }
     ) {
@@ -50,8 +51,8 @@ struct ReadRounds {
         awaitingLog.removeAll { isMeant($0.read) }
     }
 
-    /// Takes in a read with a bound on the state's age.
-    /// - Returns: the age, if the state is new enough already; nil if the read waits for a read index.
+    /// Queues a read with a staleness limit, unless the state is recent enough already.
+    /// - Returns: The state's age if the read can be answered now, or nil if it waits for a read index.
     mutating func enqueue(_ read: BoundedReads.Read, _ context: MemberContext) -> StateAge? {
         assert(read.limit > .zero, "no state is that new: the read has to wait for a read index of its own")
         if let asOf = linearizable.stateAsOf {
@@ -66,7 +67,8 @@ struct ReadRounds {
         return nil
     }
 
-    /// Requests a read index if reads wait for one, and after the start: it tells when the member has caught up.
+    /// Requests a read index if reads wait for one. It also requests one after start-up, to learn when the member has
+    /// caught up.
     mutating func begin(_ context: MemberContext) {
         let isWanted =
             bounded.needsRound(after: linearizable.newestRound, at: context.now)
@@ -84,20 +86,22 @@ struct ReadRounds {
         linearizable.takeReadable(applied: applied)
     }
 
-    /// Removes and returns the renewals that a leader can answer although entries wait to be applied: a backlog must
-    /// not cost a client its lease. Those entries cannot hold the lease's expiry unless the lessor knows of it.
+    /// Removes and returns the lease renewals that a leader can answer before it has applied their read index, so that
+    /// a backlog does not cost a client its lease. The unapplied entries cannot hold the lease's expiry without the
+    /// lessor knowing.
     mutating func takeEarlyRenewals(_ context: MemberContext) -> [LinearizableReads.Read] {
         guard linearizable.hasConfirmedRound, context.node.isLeader, context.hasAppliedOwnTerm else { return [] }
         return linearizable.takeConfirmed { read in
             guard case .lease(let request) = read.body, request.kind == .keepAlive else { return false }
-            // The lease may be granted, or the client's right be given, by one of those entries.
+            // An unknown lease or an unauthorized client must wait, because an unapplied entry may grant the lease or
+            // the permission.
             return context.applier.store.lease(request.lease) != nil
                 && (read.authorizedAt != nil || !context.applier.auth.isEnabled)
         }
     }
 
-    /// Takes out the bounded reads for which the state is new enough now, each with the state's age, and refuses those
-    /// for which it did not become so in time.
+    /// Removes and returns the reads whose staleness limit the state now meets, each with the state's age. Refuses the
+    /// reads whose deadline has passed.
     mutating func takeBounded(_ context: MemberContext) -> [(read: BoundedReads.Read, age: StateAge)] {
         var readable: [(BoundedReads.Read, StateAge)] = []
         if let asOf = linearizable.stateAsOf {
@@ -117,14 +121,14 @@ struct ReadRounds {
         return readable
     }
 
-    /// Takes out all linearizable reads without a read index: their leader has been replaced.
+    /// Removes and returns all linearizable reads that have no read index yet, because the leader has changed.
     mutating func takeUnconfirmed() -> [LinearizableReads.Read] { linearizable.takeUnconfirmed() }
 
     mutating func expire(_ context: MemberContext) {
         refuseAwaitingLog(.timeout, context) { $0.deadline <= context.now }
         for read in linearizable.takeExpired(at: context.now) {
             context.metrics.readIndexesFailed += 1
-            // In etcd the list of alarms is a proposal, which ends with this error if there is no leader.
+            // In etcd, listing alarms is a proposal, which fails with `deadlineExceeded` if there is no leader.
             let isUnproposed = if case .alarm = read.body { !context.hasLeader } else { false }
             context.responses.refuse(read.address, isUnproposed ? .deadlineExceeded : .timeout)
         }

@@ -2,34 +2,39 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// The history that responses in parts need. A pin ends when the sink drops its cursor.
+/// Tracks the revisions that responses sent in parts still need, so that compaction keeps their history. A pin ends
+/// when the sink drops its cursor.
 ///
-/// A response whose history is wanted is *recalled*: its sink takes the rest into memory if it has room.
+/// When the member needs to remove that history, it *revokes* the pin: the sink then reads the rest of the response
+/// into memory, if it has the capacity.
 struct RevisionPins {
     private struct Entry {
         weak var pin: RevisionPin?
         let sink: SinkID
-        /// When the sink last asked for a part.
+        /// The time at which the sink last requested a part.
         var lastPart: Instant
-        /// When the response was first recalled, or its sink last asked for a part without waiting for the client.
+        /// The time at which the pin was first revoked, or at which the sink last requested a part in order to buffer
+        /// it.
         var revokedAt: Instant?
     }
 
-    /// A recall is repeated, since a response may have been on its way to the sink, or found no room.
+    /// The interval at which revocations are repeated, since a response may not have reached the sink yet, or may not
+    /// have fitted into memory.
     private static let revocationInterval: Duration = .milliseconds(250)
 
     private var entries: [ObjectIdentifier: Entry] = [:]
-    /// The number of entries at which those of ended responses are removed.
+    /// When `entries` reaches this size, the entries of ended responses are purged.
     private var purgeCount: Int = 0
     private var lastRevocation: Instant?
 
-    /// O(n).
+    /// The number of live pins. Takes O(n).
     var count: Int { entries.values.count { $0.pin != nil } }
 
-    /// O(1) while there are fewer entries, those of ended responses included.
+    /// Returns whether fewer than `limit` pins are live. Takes O(1) while the entries, including those of ended
+    /// responses, are fewer than `limit`.
     func hasFewer(than limit: Int) -> Bool { entries.count < limit || count < limit }
 
-    /// Amortised O(1).
+    /// Registers the pin of a response. Takes amortised O(1).
     mutating func insert(_ pin: RevisionPin?, of sink: SinkID, at now: Instant) {
         guard let pin else {
             preconditionFailure("the rest of a response would be compacted before its client takes it")
@@ -43,7 +48,7 @@ struct RevisionPins {
 
     func contains(_ pin: RevisionPin?) -> Bool { pin.map { entries[ObjectIdentifier($0)]?.pin === $0 } ?? false }
 
-    /// The sink asks for a part.
+    /// Records that the sink has requested a further part of the response that holds `pin`.
     mutating func notePart(of pin: RevisionPin?, for address: RequestToken, at now: Instant) {
         guard let pin else { return }
         entries[ObjectIdentifier(pin)]?.lastPart = now
@@ -55,9 +60,9 @@ struct RevisionPins {
         entries.values.contains { $0.pin.map { $0.revision < revision } ?? false }
     }
 
-    /// Recalls the responses that need history from before `revision`, and gives up those that stay in the way.
-    /// - Parameter patience: how long the client of a response without room may take no part.
-    /// - Returns: how many it has given up.
+    /// Revokes the pins on history from before `revision`, and abandons the responses that still hold on to theirs.
+    /// - Parameter idleTimeout: How long a client may take no part of a response that does not fit into memory.
+    /// - Returns: The number of abandoned responses.
     mutating func revoke(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) -> Int {
         let now: Instant = context.now
         guard lastRevocation.map({ now - $0 >= Self.revocationInterval }) ?? true else { return 0 }

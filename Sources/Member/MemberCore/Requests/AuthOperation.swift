@@ -6,36 +6,37 @@ internal import MartletMVCC
 public enum AuthOperation: Sendable {
     public typealias Change = InternalRequest.Kind
 
-    /// A change of users, roles or the switch: the API's message of that kind, encoded as etcd encodes it, without
-    /// plaintext passwords. The response is that kind's message.
+    /// Changes users or roles, or turns authentication on or off. The payload is the API's request of that kind,
+    /// encoded as etcd encodes it, without plaintext passwords. The response is the API's response of that kind.
     case change(Change, [UInt8])
-    /// `AuthStatusResponse`.
+    /// Reads whether authentication is on. The response is an `AuthStatusResponse`.
     case status
-    /// `AuthUserListResponse`.
+    /// Lists the users. The response is an `AuthUserListResponse`.
     case users
-    /// `AuthUserGetResponse`.
+    /// Reads the user with this name. The response is an `AuthUserGetResponse`.
     case user([UInt8])
-    /// `AuthRoleListResponse`.
+    /// Lists the roles. The response is an `AuthRoleListResponse`.
     case roles
-    /// `AuthRoleGetResponse`.
+    /// Reads the role with this name. The response is an `AuthRoleGetResponse`.
     case role([UInt8])
     /// Checks that the client is an administrator, before the server does expensive work for it. The response is empty.
     case administrator
-    /// The same by this member's state, so that it needs no quorum.
+    /// Checks that the client is an administrator according to this member's own state, which needs no quorum.
     case localAdministrator
-    /// The name of the client's user, by this member's state; empty while authentication is off.
+    /// Returns the name of the client's user according to this member's state, or nothing while authentication is off.
     case userName
-    /// The client's ``ClientIdentity``, encoded, if its credentials are current; anonymous while authentication is off.
+    /// Returns the client's encoded ``ClientIdentity`` if its credentials are current. The identity is anonymous while
+    /// authentication is off.
     case identity
-    /// The data to check a user's password against, for the server itself: an encoded ``Account``.
+    /// Returns the encoded ``Account`` against which the server checks a user's password. Clients never see it.
     case account([UInt8])
-    /// A token for a user whose password was correct. The response is `AuthenticateResponse`.
+    /// Issues a token for a user whose password was correct. The response is an `AuthenticateResponse`.
     case authenticate(AuthenticateCommand)
 }
 
 /// The data that the server checks a login against. It never leaves the process.
 public struct Account: Sendable, Equatable {
-    /// bcrypt text; empty when no password is accepted.
+    /// The bcrypt hash of the password, as text. It is empty if no password is accepted.
     public var password: [UInt8]
     /// The revision of users and roles at which the password was read.
     public var revision: UInt64
@@ -72,7 +73,8 @@ extension ClientIdentity {
 }
 
 extension AuthOperation {
-    /// - Throws: the reason why this client may not send the request.
+    /// Checks that a client may perform this operation.
+    /// - Throws: The reason why the client may not.
     func authorize(_ identity: ClientIdentity, in auth: inout AuthStore) throws(EtcdError) {
         assert(auth.isEnabled, "without authentication every client has all rights")
         switch self {

@@ -8,19 +8,19 @@ internal import MartletWatch
 internal import Platform
 internal import SwiftProtobuf
 
-/// The client of a request that waits after its rights were checked.
+/// The client of a waiting request, kept so that its rights can be checked again later.
 struct Caller: Sendable {
     var credentials: ClientCredentials
-    /// Anonymous if authentication was off at that check.
+    /// The client's identity at the last check. It is anonymous if authentication was off then.
     var identity: ClientIdentity
 }
 
 extension ClientRequest {
-    /// Nil for another member, which needs no rights.
+    /// The request's client, or nil if the request comes from another member, which needs no rights.
     var caller: Caller? { isFromPeer ? nil : Caller(credentials: credentials, identity: identity) }
 }
 
-// The rights of clients while authentication is on.
+// These methods check the permissions of clients while authentication is on.
 extension MemberContext {
     /// The response to a client that has no right to create a watch.
     func watchRefusal(_ error: EtcdError) -> FeedResponse {
@@ -34,8 +34,8 @@ extension MemberContext {
         try applier.auth.checkEffect(of: request)
     }
 
-    /// The request as the log is to have it. etcd 3.4 reads only the clear text of a password, and would store an empty
-    /// one without it. In every later cluster the hash is enough.
+    /// Returns the request without its plaintext password, as it is to be stored in the log. The exception is a 3.4
+    /// cluster: etcd 3.4 reads only the plaintext, and would store an empty password without it.
     func withoutClearPassword(_ kind: AuthOperation.Change, _ message: [UInt8]) throws(EtcdError) -> [UInt8] {
         if applier.cluster.version?.majorMinor == SemanticVersion(major: 3, minor: 4) { return message }
         do {
@@ -60,9 +60,9 @@ extension MemberContext {
         }
     }
 
-    /// Checks a read again that has waited for a read index, because rights may have changed. Those for a range depend
-    /// on users and roles alone, so their revision shows it.
-    /// - Returns: the client's identity now.
+    /// Checks the permissions of a read again after its wait for a read index, because rights may have changed. The
+    /// rights for a range depend only on users and roles, so an unchanged auth revision skips the check.
+    /// - Returns: The client's current identity.
     @discardableResult
     func authorizeAgain(_ read: LinearizableReads.Read) throws(EtcdError) -> ClientIdentity {
         guard applier.auth.isEnabled else { return read.identity }
@@ -89,8 +89,8 @@ extension MemberContext {
         return identity
     }
 
-    /// Checks a request again that has waited in a queue, and is to show a newer state than that of its last check. A
-    /// change of other users does not fail it, not even with a signed token.
+    /// Checks the permissions of a request again after a wait in a queue, because it will show a newer state than that
+    /// of its last check. Changes to other users do not fail the request, not even with a signed token.
     func authorizeAgain(_ body: ClientRequest.Body, for caller: Caller?) throws(EtcdError) {
         guard applier.auth.isEnabled, let caller else { return }
         try authorize(body, try renewedIdentity(of: caller))
@@ -100,8 +100,9 @@ extension MemberContext {
         caller.identity != .anonymous ? applier.auth.renewed(caller.identity) : try identify(caller)
     }
 
-    /// The read that holds back the leader's list of a lease's keys; nil if the response may be sent now. The leader
-    /// checks no rights, and this member knows those of the leader's state only after a read index.
+    /// Returns a read that delays the leader's list of a lease's keys until a read index, or nil if the response may be
+    /// sent now. The leader checks no rights, and only after a read index does this member know the rights that applied
+    /// to the leader's state.
     func pendingCheck(of response: LeaseResponse, for waiter: LeaseWaiter) -> LinearizableReads.Read? {
         guard applier.auth.isEnabled, case .timeToLive(_, _, let keys) = response, !keys.isEmpty else { return nil }
         var read: LinearizableReads.Read = LinearizableReads.Read(
@@ -115,8 +116,8 @@ extension MemberContext {
             keysOf: lease, onlyReads: onlyReads, identity, leased: applier.store.areKeys(ofLease:within:))
     }
 
-    /// Checks a request against the rights as they are now. What goes through raft is checked once more at its place in
-    /// the log.
+    /// Checks a request against the current rights. A request that goes through raft is checked again when it is
+    /// applied.
     func authorize(_ body: ClientRequest.Body, _ identity: ClientIdentity) throws(EtcdError) {
         guard applier.auth.isEnabled else { return }
         if identity.revision < applier.auth.revision, body.needsUser { try applier.auth.checkLogin(identity) }
@@ -146,10 +147,10 @@ extension MemberContext {
         case .leaseRevoke(let id):
             try applier.auth.checkUser(identity)
             try checkKeys(of: id, identity)
-        // `LeaseLists` checks the keys.
+        // The permissions for the leases' keys are checked later, by `LeaseLists`.
         case .leases: try applier.auth.checkUser(identity)
         case .lease(let lease):
-            // The member that received the client's request has checked it.
+            // A forwarded request was already checked by the member that received it from the client.
             if lease.isForwarded { return }
             try applier.auth.checkUser(identity)
             switch lease.kind {
@@ -159,15 +160,14 @@ extension MemberContext {
             }
         case .status, .memberList: try applier.auth.checkUser(identity)
         case .auth(let operation): try operation.authorize(identity, in: &applier.auth)
-        // Health is public. The rights for a watch are checked when it is created, those for a stream with its first
-        // message.
+        // Health probes are public. A watch is checked when it is created, and a streamed range with its first message.
         case .probe, .watch, .rangePart, .cancel: break
         }
     }
 }
 
 extension ClientRequest.Body {
-    /// Whether only an administrator may ask for it, and it is no read of users and roles.
+    /// Whether only an administrator may send this request. Reads of users and roles are not included.
     var isAdministrative: Bool {
         switch self {
         case .compaction, .hash, .hashKV, .snapshot, .defragment, .memberAdd, .memberRemove, .memberUpdate,
@@ -178,7 +178,7 @@ extension ClientRequest.Body {
         }
     }
 
-    /// False for what is served to a client without credentials, too.
+    /// Whether the request needs a logged-in user. It is false if a client without credentials may send it too.
     fileprivate var needsUser: Bool {
         switch self {
         case .probe, .rangePart, .auth(.status), .auth(.account), .auth(.authenticate), .auth(.userName): false

@@ -9,103 +9,108 @@ public import Platform
 /// A client's request to a member. The caller has checked everything that needs no state (empty keys, number of
 /// operations, duplicates); the member checks the rest.
 ///
-/// The order of the fields keeps the size at 128 bytes, up to which values are copied without a call of `memmove`.
+/// The order of the fields keeps the size at 128 bytes, the largest that is copied without a call to `memmove`.
 public struct ClientRequest: Sendable {
     public enum Body: Sendable {
-        /// `RangeRequest`, encoded. If it has many results, the response contains the first of them, and
+        /// An encoded `RangeRequest`. If it has many results, the response contains only the first ones, and
         /// ``ResponseBatch/Response/next`` says how much is left and which request continues it.
         case range([UInt8])
-        /// `RangeRequest`, encoded, whose results are streamed. The response is the first message, and
+        /// An encoded `RangeRequest` whose results are streamed. The response is the first message, and
         /// ``ResponseBatch/Response/next`` is the cursor for the next request, once the client has taken the message.
         case rangeStream([UInt8])
-        /// The next part of a response. Permissions were checked with the first part.
+        /// Requests the next part of a response. Permissions were checked with the first part.
         case rangePart(RangeCursor)
-        /// `PutRequest`, encoded.
+        /// An encoded `PutRequest`.
         case put([UInt8])
-        /// `DeleteRangeRequest`, encoded.
+        /// An encoded `DeleteRangeRequest`.
         case deleteRange([UInt8])
-        /// `TxnRequest`, encoded, and its path.
+        /// An encoded `TxnRequest`, and whether it is handled as a write or as a read.
         case txn([UInt8], TxnPath)
-        /// `CompactionRequest`, encoded.
+        /// An encoded `CompactionRequest`.
         case compaction([UInt8])
-        /// `AlarmRequest`, encoded. Listing alarms is a linearizable read.
+        /// An encoded `AlarmRequest`. Listing alarms is a linearizable read.
         case alarm([UInt8])
-        /// A copy of the backend with everything applied so far, delivered with the response.
+        /// Requests a copy of the backend with everything applied so far. The copy is delivered with the response.
         case snapshot
-        /// Rewrites the backend file without its free space. Answered when the new file is in use.
+        /// Rewrites the backend file without its free space. The response is sent when the new file is in use.
         case defragment
-        /// The hash of the backend file, which must first contain all entries applied so far. The receiver of the
-        /// response computes it: see ``ResponseBatch/Response/work``.
+        /// Requests the hash of the backend file, once it contains all entries applied so far. The receiver of the
+        /// response computes the hash; see ``ResponseBatch/Response/work``.
         case hash
-        /// `HashKVRequest`, encoded.
+        /// An encoded `HashKVRequest`.
         case hashKV([UInt8])
-        /// `StatusRequest` (no fields).
+        /// A `StatusRequest`, which has no fields.
         case status
         case memberList(linearizable: Bool)
         case memberAdd(peerURLs: [String], isLearner: Bool)
         case memberRemove(MemberID)
         case memberUpdate(MemberID, peerURLs: [String])
-        /// - forwarded: another member sends it. Only the leader can tell whether the learner is ready, and it is not
-        ///   forwarded again.
-        /// - token: the client's, as it was sent. An etcd that leads checks it again.
+        /// Promotes a learner to a voter. Only the leader can tell whether the learner is ready.
+        /// - forwarded: Whether another member sent the request. If so, it is not forwarded again.
+        /// - token: The client's token, as it was sent. An etcd leader checks it again.
         case memberPromote(MemberID, forwarded: Bool, token: String? = nil)
         case moveLeader(to: MemberID)
-        /// `DowngradeRequest`, encoded.
+        /// An encoded `DowngradeRequest`.
         case downgrade([UInt8])
-        /// `LeaseGrantRequest`, encoded. The member adds an ID if it has none.
+        /// An encoded `LeaseGrantRequest`. The member chooses a lease ID if the request has none.
         case leaseGrant([UInt8])
         case leaseRevoke(LeaseID)
-        /// All leases in this member's state.
+        /// Lists all leases in this member's state.
         case leases
-        /// The leader responds; the member forwards a client's request to it. The response is an encoded
+        /// A lease request that the leader answers; any other member forwards it. The response is an encoded
         /// `LeaseKeepAliveResponse` or `LeaseTimeToLiveResponse`.
         case lease(LeaseRequest)
-        /// On behalf of the Auth service.
+        /// A request that the Auth service makes for a client.
         case auth(AuthOperation)
-        /// A linearizable or serializable read without a key: `/health`, `/livez`, `/readyz`. The response is empty.
-        /// After a serializable one that requires a leader, the sink gets ``FeedMessage/leaderLost`` when that is due.
+        /// A linearizable or serializable read without a key, for `/health`, `/livez` and `/readyz`. The response is
+        /// empty. After a serializable probe that requires a leader, the sink gets ``FeedMessage/leaderLost`` if the
+        /// leader is lost.
         case probe(linearizable: Bool)
         /// Cancels the read or waiting request with the same callID: it ends with ``EtcdError/canceled`` if it is not
         /// finished. This request has no response of its own.
         case cancel
-        /// A change of the sink's watches. Its results are in ``ResponseBatch/watches``; there is no response.
+        /// A request that concerns the sink's watches. It has no response; its results are in
+        /// ``ResponseBatch/watches``.
         case watch(FeedRequest)
     }
 
     /// The path of a transaction through the member.
     public enum TxnPath: Sendable {
-        /// Contains a change or a nested transaction: goes through raft.
+        /// The transaction contains a write or a nested transaction, so it goes through raft.
         case write
-        /// Only ranges, at least one of them linearizable.
+        /// The transaction has only ranges, and at least one of them is linearizable.
         case linearizableRead
-        /// Only ranges, all serializable; or no operations.
+        /// The transaction has only serializable ranges, or no operations at all.
         case serializableRead
     }
 
-    /// Chosen by the caller, and returned with the response.
+    /// An ID that the caller chooses, and that the response carries back.
     public var callID: UInt64
     public var body: Body
-    /// The client requires an error when there is no leader and none is expected (metadata `hasleader: true`).
+    /// Whether the client wants an error when there is no leader and none is expected (metadata `hasleader: true`).
     public var requiresLeader: Bool
-    /// Sent by another member: it needs no permissions, and learners respond to it, too.
+    /// Whether another member sent the request. Such a request needs no permissions, and learners answer it too.
     public var isFromPeer: Bool
-    /// Distinguishes the clients of one sink, such as connections: long reads are scheduled round-robin among them.
+    /// A number that distinguishes the clients of one sink, such as connections. Long reads are scheduled round-robin
+    /// among clients.
     public var client: UInt32
-    /// The caller's deadline; nil for the member's request timeout (5 s + 2 × election timeout), which is also the
-    /// longest; a change of the membership and a leadership transfer may take up to `MemberLimits.membershipWait`, and
-    /// the slices of a read up to `MemberLimits.longestRead`, and longer in a large store.
+    /// The caller's deadline, or nil for the member's request timeout (5 s + 2 × election timeout). That timeout also
+    /// caps the deadline, with two exceptions. A membership change or a leadership transfer may take up to
+    /// `MemberLimits.membershipWait`. The slices of a read may take up to `MemberLimits.longestRead`, and longer in a
+    /// large store.
     public var deadline: Instant?
-    /// How many bytes of the response the sink takes at a time. One of more than twice as many comes in parts: see
-    /// ``ResponseBatch/Response/next``. With 0 a change's response is whole, and a read has the budget's `keptRange`.
+    /// The part size: how many bytes of the response the sink takes at a time. A response of more than twice this size
+    /// comes in parts; see ``ResponseBatch/Response/next``. With 0, the response to a write is never split, and a read
+    /// uses the `keptRange` of the client memory budget.
     public var window: UInt32 = 0
-    /// The window of a sink that takes the rest of a response without waiting for its client.
+    /// The part size with which a sink requests the rest of a response without waiting for its client.
     public static let unlimitedWindow: UInt32 = .max
     /// The maximum age of the state for a range or a read-only transaction; zero is linearizable. It takes precedence
     /// over the serializable flag. Other requests ignore it.
     public var maxStaleness: Duration?
     /// The credentials that the client has sent.
     public var credentials: ClientCredentials
-    /// The client's identity: set by the member, while authentication is on.
+    /// The client's identity. The member sets it while authentication is on.
     package var identity = ClientIdentity.anonymous
 
     public init(
@@ -131,13 +136,14 @@ public struct ResponseBatch: Sendable {
         /// The range of the encoded response message in `bytes`; empty when `error` is set.
         public var range: Range<Int>
         public var error: EtcdError?
-        /// Set in the response to `ClientRequest.Body.snapshot`.
+        /// The copy of the backend, in the response to `ClientRequest.Body.snapshot`.
         public var snapshot: BackendSnapshot?
-        /// Set in the response to a bounded read: the sink checks the age again before it sends the response.
+        /// The state's age, for a read with a staleness limit. The sink checks it again before it sends the response.
         public var age: StateAge?
-        /// Set in each part of a response but the last; such a part may be empty, and is then not sent.
+        /// The cursor for the next part, or nil if this is the last part. A part with a cursor may be empty, and is
+        /// then not sent.
         public var next: RangeCursor?
-        /// What the sink has to do for the response. Boxed, to keep a response within 128 bytes.
+        /// Work that the sink has to do to produce the response. The enum is boxed to keep a response within 128 bytes.
         private indirect enum Deferred {
             case work(@Sendable () throws(EtcdError) -> [UInt8])
             case plan(RangePlan)
@@ -145,12 +151,13 @@ public struct ResponseBatch: Sendable {
 
         private var deferred: Deferred?
 
-        /// Set when the response is expensive to compute: returns the encoded message, on a thread that may block.
+        /// A function that returns the encoded message, if that is expensive to compute. The sink calls it on a thread
+        /// that may block.
         public var work: (@Sendable () throws(EtcdError) -> [UInt8])? {
             if case .work(let work)? = deferred { work } else { nil }
         }
-        /// Set when the sink is to read the rows of a range, on a thread that may block. If that gives no response, it
-        /// requests the plan's beginning as a ``ClientRequest/Body/rangePart(_:)``.
+        /// The plan of a range whose rows the sink is to read, on a thread that may block. If the plan yields no
+        /// response, the sink requests the plan's beginning as a ``ClientRequest/Body/rangePart(_:)``.
         public var plan: RangePlan? {
             if case .plan(let plan)? = deferred { plan } else { nil }
         }
@@ -177,12 +184,12 @@ public struct ResponseBatch: Sendable {
 
     public var bytes: [UInt8] = []
     public var responses: [Response] = []
-    /// The stages of some of the requests that are answered here, in their order.
+    /// The timing of some of the requests that this batch answers, in the order of their responses.
     public var stages: [RequestStages] = []
-    /// For the sink's watches; must be processed before those of the next batch.
+    /// The messages for the sink's watches. The sink must process them before those of the next batch.
     public var watches: [FeedMessage] = []
-    /// The member needs the history of the responses in parts that read this revision or an older one; 0 for none. The
-    /// sink is to take their rest into memory, as far as it has room.
+    /// The revision up to which the member revokes the pins of responses in parts, or 0 for none. The sink should read
+    /// the rest of those responses into memory, as far as it has capacity.
     public var recalledRevision: Int64 = 0
 
     public init() {}
@@ -190,16 +197,16 @@ public struct ResponseBatch: Sendable {
     public var isEmpty: Bool { responses.isEmpty && watches.isEmpty && recalledRevision == 0 }
 }
 
-/// When a change passed the stages of its processing, on the clock of ``Instant``. Each time is the start of the
-/// member's iteration in which the stage was reached.
+/// The times at which a write passed the stages of its processing, on the clock of ``Instant``. Each time is the start
+/// of the member's iteration in which the stage was reached.
 public struct RequestStages: Sendable, Equatable {
-    /// Of the request.
+    /// The call ID of the request that these times belong to.
     public var callID: UInt64
-    /// The entry was appended to the log, and handed out to be written and replicated.
+    /// The time at which the entry was appended to the log, and handed out to be written and replicated.
     public var appended: Instant
-    /// The entry was on this member's disk; nil if the others had committed it before.
+    /// The time at which the entry was on this member's disk, or nil if the others committed it before that.
     public var synced: Instant?
-    /// This member had received the confirmation that a quorum has stored the entry.
+    /// The time at which this member learned that a quorum had stored the entry.
     public var committed: Instant
 
     public init(callID: UInt64, appended: Instant, synced: Instant?, committed: Instant) {
@@ -226,7 +233,7 @@ public struct BackendSnapshot: Sendable {
 
 /// The destination of responses: one for each event loop of the server.
 public protocol ResponseSink: AnyObject, Sendable {
-    /// Called for each batch of an iteration of the member; must neither block nor call the member. It may run on the
-    /// sink's own thread while that thread calls the member; the iteration ends before that call returns.
+    /// Receives a batch of responses from an iteration of the member. It must neither block nor call the member. It may
+    /// run on the sink's own thread while that thread calls the member; the iteration ends before that call returns.
     func deliver(_ batch: consuming ResponseBatch)
 }

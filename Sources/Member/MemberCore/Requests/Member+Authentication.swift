@@ -6,8 +6,7 @@ internal import MartletMVCC
 internal import MartletWatch
 internal import Platform
 
-// The identity of clients while authentication is on. Their rights:
-// `Authorization.swift`.
+// These methods identify clients while authentication is on. `Authorization.swift` checks their permissions.
 extension Member {
     /// Finds the user by the request's credentials. A token that was made by an entry which is not applied here yet
     /// makes the request wait for that entry.

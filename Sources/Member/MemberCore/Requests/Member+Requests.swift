@@ -10,9 +10,9 @@ internal import MartletWatch
 internal import Platform
 internal import RaftCore
 
-// Requests of clients: reads are answered or wait for a read index, changes are proposed.
+// These methods process client requests: reads are answered or wait for a read index, and writes are proposed.
 extension Member {
-    /// 1. Takes in a request that the member's state admits. With authentication its client is identified first.
+    /// Step 1 of a request: accepts it after admission, and identifies its client if authentication is on.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
         if case .cancel = request.body {
             return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
@@ -24,7 +24,7 @@ extension Member {
         }
     }
 
-    /// 2. Checks deadline and rights.
+    /// Step 2 of a request: checks its deadline and its client's permissions.
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
         var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
@@ -54,19 +54,19 @@ extension Member {
         }
     }
 
-    /// Whether a request is judged only after a read index. No later check would stop a login that has been revoked by
-    /// an entry which this member has not applied yet, or a grant without effect.
+    /// Returns whether a request may be checked only after a read index. This is the case where no later check would
+    /// catch a login that an unapplied entry has revoked, or a permission grant that has no effect.
     private func needsNewestUsers(_ request: ClientRequest) -> Bool {
         guard context.applier.auth.isEnabled else {
             if case .auth(.change(.authRoleGrantPermission, _)) = request.body { return context.quarantine == nil }
             return false
         }
-        // With a certificate, root can still save a snapshot of a cluster that has lost its quorum.
+        // A read by a client with a certificate is exempt, so root can still save a snapshot after the quorum is lost.
         return request.body.isAdministrative && (request.body.isChange || request.credentials.isToken)
             && context.quarantine == nil
     }
 
-    /// 3. Answers the request, enqueues it for a read index, or proposes it.
+    /// Step 3 of a request: answers it, queues it for a read index, or proposes it.
     private func dispatch(
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant
     ) throws(EtcdError) {
@@ -98,7 +98,8 @@ extension Member {
         case .compaction(let bytes): try propose(.compaction, bytes, request, address, deadline)
         case .alarm(let bytes):
             if try context.decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
-                // `endpoint health` relies on that: etcd puts this request into its log.
+                // Listing alarms waits for a WAL write, because etcd logs this request and `endpoint health` relies on
+                // that.
                 return rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
             }
             try context.checkAlarm(bytes)
@@ -139,7 +140,7 @@ extension Member {
         }
     }
 
-    /// Until when the keys of a read may be read. The member's limit for a request is one for the quorum's answer.
+    /// Returns the deadline for reading a request's keys. The request timeout covers only the wait for the quorum.
     private func readLimit(_ request: ClientRequest) -> Instant {
         let limit: Instant = context.latestEndOfRead
         return request.deadline.map { min($0, limit) } ?? limit
@@ -176,8 +177,8 @@ extension Member {
         return read
     }
 
-    /// Answers a read from the state if that is new enough, or lets it wait for a confirmation.
-    /// - Parameter limit: how old the state may be; above zero.
+    /// Answers a read at once if the state is recent enough, and otherwise queues it for a read index.
+    /// - Parameter limit: The maximum age of the state, which must be above zero.
     private func acceptBounded(
         _ request: ClientRequest, limit: Duration, _ address: RequestToken, _ deadline: Instant
     ) {
@@ -203,13 +204,14 @@ extension Member {
             do throws(EtcdError) {
                 let identity: ClientIdentity = try context.authorizeAgain(read)
                 switch read.body {
-                // A lease's keys have no history, so they would show a part of the deletion. The next read index is
-                // behind it.
+                // A large deletion is half applied, and a lease's keys have no history that could hide that. So the
+                // read waits for the next read index, which comes after the deletion.
                 case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read)
                 case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
                 case .downgrade(let message):
                     try versions.downgrade(message, to: read.address, read.deadline, context)
-                // It has waited only to be judged by the newest users and roles.
+                // This request has waited only to be checked against the newest users and roles, so it is dispatched
+                // now.
                 case let body where body.isChange || body.isAdministrative:
                     guard read.deadline > context.now else { throw .timeout }
                     var request = ClientRequest(
@@ -241,7 +243,7 @@ extension Member {
     }
 
     /// Answers a read from the applied state as it is now.
-    /// - Parameter age: the bound on the state's age that the response has to keep.
+    /// - Parameter age: The staleness limit that the response has to meet.
     private func answer(
         _ body: ClientRequest.Body, to address: RequestToken, of caller: Caller?, until deadline: Instant,
         _ age: StateAge? = nil
@@ -264,8 +266,8 @@ extension Member {
 
     // MARK: - Changes
 
-    /// Queues a client's change for the proposal of this iteration.
-    /// - Throws: what the client gets when the change may not be proposed.
+    /// Queues a client's write to be proposed in this iteration.
+    /// - Throws: The error for the client if the write may not be proposed.
     private func propose(
         _ kind: ProposalKind, _ message: [UInt8], _ request: ClientRequest, _ address: RequestToken,
         _ deadline: Instant
@@ -288,8 +290,8 @@ extension Member {
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }
 
-    /// Keeps a change out of the log if its outcome depends on a damaged page. The other members would apply it, and
-    /// this one, which serves only for lack of a healthy one, would have to stop serving.
+    /// Refuses a write whose outcome depends on a damaged page. The other members would apply it, and this member,
+    /// which serves only because no healthy one is available, would have to stop serving.
     private func refuseIfOutcomeIsDamaged(_ kind: ProposalKind, _ message: [UInt8]) throws(EtcdError) {
         guard context.hasDamagedPage, kind == .txn || kind == .put else { return }
         let store: KeyValueStore = context.applier.store
@@ -300,8 +302,8 @@ extension Member {
 }
 
 extension ClientRequest {
-    /// Whether it is a change or a linearizable read, which must not depend on how far this member is behind. The
-    /// bound that a client sets on the state's age goes before the kind of read.
+    /// Whether the request is a write or a linearizable read, whose result must not depend on how far this member lags.
+    /// A client's staleness limit takes precedence over the read's serializable flag.
     fileprivate var isDecidedByQuorum: Bool {
         guard let maxStaleness, body.readsKeys else { return body.isDecidedByQuorum }
         return maxStaleness == .zero
@@ -309,7 +311,7 @@ extension ClientRequest {
 }
 
 extension ClientRequest.Body {
-    /// Whether it goes through raft, or changes the membership or the leader.
+    /// Whether the request goes through raft, or changes the membership or the leader.
     var isChange: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write), .compaction, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove,
@@ -330,7 +332,7 @@ extension ClientRequest.Body {
         }
     }
 
-    /// Whether it is a range or a read-only transaction, for which a client may bound the age of the state.
+    /// Whether the request is a range or a read-only transaction, for which a client may set a staleness limit.
     public var readsKeys: Bool {
         switch self {
         case .range, .rangeStream, .txn(_, .linearizableRead), .txn(_, .serializableRead): true
@@ -338,7 +340,8 @@ extension ClientRequest.Body {
         }
     }
 
-    /// Whether it is a put, a deletion or a transaction with one: these may wait for the ``ChangeWindow``.
+    /// Whether the request is a put, a deletion or a transaction with one. These may wait for the write budget
+    /// (``ChangeWindow``).
     public var changesKeys: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write): true
@@ -346,7 +349,7 @@ extension ClientRequest.Body {
         }
     }
 
-    /// A watch lasts when its token ends; only its creation needs one.
+    /// Whether the request concerns only existing watches. It then needs no token, because a watch outlives its token.
     fileprivate var concernsExistingWatches: Bool {
         switch self {
         case .watch(.revision(_, range: nil, _)), .watch(.changes), .watch(.leave): true
@@ -354,7 +357,7 @@ extension ClientRequest.Body {
         }
     }
 
-    /// Whether its client's deadline holds even beyond the member's own limit for a request.
+    /// Whether the client's deadline applies even if it is later than the member's own request timeout.
     var isTimedByItsClient: Bool {
         switch self {
         case .memberAdd, .memberRemove, .memberUpdate, .moveLeader: true

@@ -7,7 +7,7 @@ internal import MartletMembership
 internal import MartletWatch
 internal import Platform
 
-// Requests of watches, and the publication of changes to them. See `EventFeed`.
+// These methods handle watch requests, and publish changes to the watches. See `EventFeed`.
 extension Member {
     func accept(_ feed: FeedRequest, _ request: ClientRequest, from sink: SinkID) {
         if case .revision(let id, let range, _) = feed, let refusal = refusal(of: range, request) {
@@ -17,7 +17,8 @@ extension Member {
         releasePublications(to: sink)
         quietSinks.note(feed, from: sink)
         if context.applier.auth.isEnabled, case .revision(let id, .some, _) = feed {
-            // A signed token may name a revision that is yet to come.
+            // Use the current auth revision, because a signed token may name a revision that this member has not
+            // reached.
             let reader = ClientIdentity(user: request.identity.user, revision: context.applier.auth.revision)
             context.responses.report(.permitted(reader, id), to: sink)
         }
@@ -34,7 +35,7 @@ extension Member {
         return nil
     }
 
-    /// Tells the watches of a change of users and roles. It must precede every event of a later revision.
+    /// Notifies the watches if users or roles have changed. The notice must precede every event of a later revision.
     private func reportAccessChange() {
         let current: (revision: UInt64, isEnabled: Bool) = (
             context.applier.auth.revision, context.applier.auth.isEnabled
@@ -63,7 +64,8 @@ extension Member {
         reportAccessChange()
         let store = context.applier.store
         do throws(StoreError) {
-            // A row costs its own bytes and those of its previous value. Every second slice may only finish a revision.
+            // Publishing a row costs its own bytes and those of its previous value, and every second slice may do no
+            // more than finish a revision. The six units per row allow for both.
             let further: Int = pace.slices(of: KeyValueStore.eventSlice, unitsPerRow: 6)
             for _ in 0...further where watches.isBehind(store) {
                 guard let (sinks, batch) = try watches.publish(store) else { continue }
@@ -85,8 +87,8 @@ extension Member {
         }
     }
 
-    /// Events that were read from a damaged file may lack previous values or history. If a healthy member has them,
-    /// this one goes into quarantine instead of sending them, and the watches move there.
+    /// Returns whether the member is in quarantine for damage, so that its watches move to a healthy member. Events
+    /// read from a damaged file may lack previous values or history, and are not sent if a healthy member has them.
     private func watchesMoveOnForDamage() -> Bool {
         guard context.hasDamagedPage else { return false }
         integrity.checkForDamage(context)
@@ -97,11 +99,13 @@ extension Member {
         for message in quietSinks.release(sink) { context.responses.report(message, to: sink) }
     }
 
-    /// Called once a tick, and before the store is replaced.
+    /// Sends the publications that were held back for quiet sinks. The member calls this once a tick, and before the
+    /// store is replaced.
     func releasePublications() { for sink in quietSinks.waiting { releasePublications(to: sink) } }
 
-    /// Whether an event loop may sync the log. Not with other members, which could go on if the disk hangs. Not with
-    /// watches: the WAL thread wakes their loops and the writer's at once, so that no event trails the response.
+    /// Whether an event loop may sync the WAL itself. It may not if there are other members, which could continue while
+    /// this disk hangs. It may not if there are watches either: the WAL thread wakes their loops and the writer's loop
+    /// together, so that no event arrives after the response.
     package var maySyncOnEventLoop: Bool { !watches.hasSubscribers && context.applier.cluster.members.count == 1 }
 
     /// Whether changes are left that one slice could not publish.

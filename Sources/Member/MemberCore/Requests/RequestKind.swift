@@ -1,7 +1,7 @@
 internal import MartletEtcdProto
 internal import MartletWatch
 
-/// The requests that a ``MemberState`` treats alike.
+/// A class of requests to which a ``MemberState`` applies the same admission rule.
 package enum RequestKind: Sendable, CaseIterable {
     /// The liveness probe, a cancellation, and the upkeep of watches that exist.
     case housekeeping
@@ -11,15 +11,15 @@ package enum RequestKind: Sendable, CaseIterable {
     case serializableRange
     /// A serializable transaction or streamed range, or a read whose client bounds the age of the state.
     case otherStaleRead
-    /// Linearizable reads, changes, leases, users and roles.
+    /// Linearizable reads, writes, and requests about leases, users and roles.
     case data
     /// The creation of a watch, or a request for its progress.
     case watch
     case backup
-    /// Members, leadership, versions, alarms and hashes.
+    /// Requests about members, leadership, versions, alarms and hashes.
     case administration
 
-    /// There is no default, so that a new request cannot be left out of the table.
+    /// Classifies a request. The switch has no default, so that a new kind of request cannot be left out.
     package init(_ request: ClientRequest) {
         let isBounded: Bool = request.maxStaleness.map { $0 > .zero } ?? false
         switch request.body {

@@ -3,21 +3,21 @@ package import MartletEtcdProto
 package import MartletMVCC
 package import MartletWatch
 
-/// The number of a sink, assigned at its first request. Counted from 0.
+/// The number of a response sink. Sinks are numbered from 0, each at its first request.
 package typealias SinkID = Int
 
 /// The destination of the response to a request.
 package struct RequestToken: Sendable, Hashable {
     package var sink: SinkID
     package var callID: UInt64
-    /// See ``ClientRequest/client``.
+    /// The number of the client within its sink; see ``ClientRequest/client``.
     private var clientNumber: UInt32
-    /// See ``ClientRequest/window``. It is no part of the token's identity.
+    /// The request's part size; see ``ClientRequest/window``. Equality and hashing ignore it.
     var partSize: UInt32 = 0
 
     package var client: ClientKey { ClientKey(sink: sink, client: clientNumber) }
 
-    /// - Parameter client: see ``ClientRequest/client``.
+    /// Creates the token of a call. For `client`, see ``ClientRequest/client``.
     package init(sink: SinkID, callID: UInt64, client: UInt32 = 0) {
         self.sink = sink
         self.callID = callID
@@ -38,13 +38,14 @@ package struct ClientKey: Hashable, Sendable {
     var client: UInt32
 }
 
-/// The responses of one iteration, in batches for each sink. Short responses share one, so that a sink is called once.
+/// Collects the responses of one iteration in batches for each sink. Short responses share a batch, so that each sink
+/// is called only once.
 package struct ResponseBuffer {
-    /// A batch of this size takes no more, because its growth would copy it.
+    /// A batch of this size takes no further responses, because growing it would copy it.
     private static let fullBytes: Int = 32 << 10
 
     private var batches: [ResponseBatch] = []
-    /// They precede those of `batches`.
+    /// The batches that are already full. They are delivered before those in `batches`.
     private var full: [(sink: SinkID, batch: ResponseBatch)] = []
 
     package init() {}
@@ -121,13 +122,13 @@ package struct ResponseBuffer {
         batches[sink].watches.append(report)
     }
 
-    /// See ``ResponseBatch/recalledRevision``.
+    /// Asks a sink to release its pins up to `revision`; see ``ResponseBatch/recalledRevision``.
     mutating func revoke(through revision: Int64, at sink: SinkID) {
         ensureBatch(for: sink)
         batches[sink].recalledRevision = max(batches[sink].recalledRevision, revision)
     }
 
-    /// Adds the stages of the last response to a sink.
+    /// Attaches stage timings to the response that was last added for `sink`.
     package mutating func add(_ stages: RequestStages, for sink: SinkID) {
         ensureBatch(for: sink)
         assert(
@@ -141,7 +142,7 @@ package struct ResponseBuffer {
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, error: error))
     }
 
-    /// Limits the age of the state for the last response to a sink.
+    /// Attaches a staleness limit to the response that was last added for `sink`.
     package mutating func bindLast(of sink: SinkID, to age: StateAge) {
         assert(batches[sink].responses.last?.age == nil, "a response has two limits for the age of its state")
         batches[sink].responses[batches[sink].responses.count - 1].age = age
@@ -154,7 +155,8 @@ package struct ResponseBuffer {
         batches[sink].responses[batches[sink].responses.count - 1].next = next
     }
 
-    /// Begins another batch if the sink's has so many bytes. Reports about watches stay behind all responses.
+    /// Begins a new batch if the sink's current one has at least `bytes`. Messages for watches move to the new batch,
+    /// so they stay after all responses.
     private mutating func endBatch(of sink: SinkID, from bytes: Int) {
         ensureBatch(for: sink)
         guard batches[sink].bytes.count >= bytes else { return }
@@ -169,8 +171,9 @@ package struct ResponseBuffer {
         while batches.count <= sink { batches.append(ResponseBatch()) }
     }
 
-    /// Appends every batch that is not empty, and resets the buffer. Of the sinks' last batches, those with events
-    /// come first, as these take longer to reach their clients; otherwise the order is that of the sinks.
+    /// Appends every non-empty batch to `responses`, and resets the buffer. Among the sinks' last batches, those with
+    /// watch events come first, because events take longer to reach their clients. Otherwise the batches are in the
+    /// order of the sinks.
     package mutating func drain(into responses: inout [(sink: SinkID, batch: ResponseBatch)]) {
         if !full.isEmpty { responses += exchange(&full, with: []) }
         for sink in batches.indices where !batches[sink].watches.isEmpty { drain(sink, into: &responses) }

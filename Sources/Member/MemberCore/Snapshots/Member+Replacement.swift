@@ -11,7 +11,7 @@ internal import RaftCore
 
 /// The state of another member's database, opened and read on the backend thread.
 package struct InstalledSnapshot: @unchecked Sendable {
-    // SAFETY: made on the backend thread, which keeps no reference, and used in the member's iterations from then on.
+    // SAFETY: The backend thread creates the applier and keeps no reference; afterwards only iterations use it.
     package let applier: Applier
     let index: LogIndex
 
@@ -21,9 +21,9 @@ package struct InstalledSnapshot: @unchecked Sendable {
     }
 }
 
-// The applied state is replaced as a whole: by a leader's snapshot, or by the database of a member with the right data.
+// These methods replace the whole applied state, with a leader's snapshot or with the database of a healthy member.
 extension Member {
-    /// The state of a leader's snapshot replaces this member's.
+    /// Replaces this member's state with that of a leader's snapshot.
     func adopt(_ installed: InstalledSnapshot) {
         let snapshot = snapshots.installed(installed.index)
         finishApplying()
@@ -56,10 +56,10 @@ extension Member {
             ])
     }
 
-    /// The database that a member in quarantine has fetched is in use: the entries that this member has applied beyond
-    /// it are applied again.
+    /// Switches a quarantined member to the database that it has fetched, and applies again the entries that the member
+    /// had applied beyond that database's index.
     func adopt(fetched installed: InstalledSnapshot) {
-        // A leader's snapshot that has arrived meanwhile replaces this state in turn.
+        // If a leader's snapshot has arrived meanwhile, it is about to replace the fetched database anyway.
         guard !snapshots.isInstalling else { return }
         finishApplying()
         let former = context.applier.cluster
@@ -121,7 +121,7 @@ extension Member {
 }
 
 extension MemberContext {
-    /// Simple tokens are in no database.
+    /// Switches to a new applier, and carries over the state that no database holds, such as simple tokens.
     fileprivate func replaceApplier(by new: Applier) {
         new.auth.inheritTokens(of: applier.auth)
         new.tokenForm = applier.tokenForm

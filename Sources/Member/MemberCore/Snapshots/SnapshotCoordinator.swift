@@ -6,14 +6,14 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Snapshots: those that the member takes of its own state, those that it sends to peers whose log is too short, and
-/// those that a leader sends to it.
+/// Coordinates the three kinds of snapshot: those that the member takes of its own state, those that it sends to peers
+/// whose log is too short, and those that it receives from a leader.
 ///
-/// Invariant: at most one own snapshot is under way.
+/// Invariant: the member takes at most one snapshot of its own at a time.
 struct SnapshotCoordinator {
     private enum Stage { case awaitingBackend, saving }
 
-    /// The last own or received snapshot that is durable.
+    /// The index of the last durable snapshot, whether taken by this member or received.
     private(set) var index: LogIndex
     private var own: (stage: Stage, snapshot: Snapshot)?
     private var sending: SnapshotSending
@@ -24,7 +24,7 @@ struct SnapshotCoordinator {
         sending = SnapshotSending(logRetention: configuration.snapshotLogRetention)
     }
 
-    /// Whether an own snapshot is being taken.
+    /// Whether the member is taking a snapshot of its own state.
     var isTaking: Bool { own != nil }
     /// Whether a leader's snapshot is being received.
     var isReceiving: Bool { installation.isExpected }
@@ -35,11 +35,11 @@ struct SnapshotCoordinator {
 
     // MARK: Own snapshots
 
-    /// Takes a snapshot of the membership when enough entries have been applied since the last one. Its state is the
-    /// backend's, so it is saved once the backend file holds everything up to its index.
+    /// Takes a snapshot of the membership when enough entries have been applied since the last one. The rest of the
+    /// state is in the backend, so the snapshot is saved once the backend file holds everything up to its index.
     /// - Parameters:
-    ///   - bytes: of the entries applied since the last snapshot; set to 0 when one is taken.
-    ///   - isRequired: whether one is needed whatever has been applied.
+    ///   - bytes: The size of the entries applied since the last snapshot. It is set to 0 when a snapshot is taken.
+    ///   - isRequired: Whether a snapshot is needed however few entries have been applied.
     mutating func take(_ context: MemberContext, bytes: inout Int, isRequired: Bool) {
         let applied = context.node.applied
         let configuration = context.configuration
@@ -65,7 +65,7 @@ struct SnapshotCoordinator {
         own = (.awaitingBackend, Snapshot(data: context.applier.cluster.v2StoreSnapshot, metadata: metadata))
     }
 
-    /// The own snapshot as work for the WAL thread, once the backend file holds its state.
+    /// Returns the WAL work that saves the member's own snapshot, once the backend file holds its state.
     mutating func save(_ context: MemberContext) -> WALWork? {
         guard let (stage, snapshot) = own, stage == .awaitingBackend,
             context.applier.backend.committedIndex >= snapshot.metadata.index
@@ -77,8 +77,8 @@ struct SnapshotCoordinator {
         return .snapshot(sequence: context.node.nextSequence(), snapshot)
     }
 
-    /// The WAL thread has made the own snapshot durable: the log before it is no longer needed.
-    /// - Parameter v2Entry: the last entry that an etcd 3.7 must not get; zero for none.
+    /// Compacts the raft log after the WAL thread has made the member's own snapshot durable.
+    /// - Parameter v2Entry: The last entry that an etcd 3.7 must not receive, or zero if there is none.
     mutating func saved(_ completion: WALCompletion.SnapshotCompletion, v2Entry: LogIndex, _ context: MemberContext) {
         guard let (stage, snapshot) = own else { preconditionFailure("no snapshot is under way") }
         precondition(
@@ -87,11 +87,11 @@ struct SnapshotCoordinator {
         context.metrics.snapshotSave.observe(completion.totalSeconds)
         context.metrics.snapshotSync.observe(completion.syncSeconds)
         own = nil
-        // A snapshot of the leader, installed meanwhile, is newer.
+        // A newer snapshot from the leader may have been installed meanwhile.
         guard completion.index > index else { return }
         index = completion.index
-        // A follower that gets a snapshot now needs the entries behind it. If they are more than the database, the
-        // next snapshot is cheaper.
+        // A follower that is receiving a snapshot needs the entries after it. They are kept only up to the size of the
+        // database, beyond which another snapshot is cheaper.
         let keepsLog = keepsLog(context)
         let database = keepsLog ? min(context.applier.backend.sizeInUse, context.configuration.logBytesForSnapshots) : 0
         do {
@@ -106,8 +106,9 @@ struct SnapshotCoordinator {
         context.log(.info, "saved snapshot", ["snapshot-index": "\(completion.index)"])
     }
 
-    /// A member that is away may return as another release, so it gets a snapshot in place of that entry. Those that
-    /// are being replicated to keep their entries.
+    /// Returns how many entries to keep for slow followers, so that the v2 entry at `entry` is dropped if possible. An
+    /// absent member may return with a release that cannot read that entry, so it gets a snapshot instead. Followers
+    /// that are being replicated to keep the entries that they need.
     private func catchUpEntries(without entry: LogIndex, _ context: MemberContext) -> UInt64 {
         let progress = context.node.status.progress
         let needed: [LogIndex] = progress.ids.compactMap { progress[$0] }
@@ -116,9 +117,10 @@ struct SnapshotCoordinator {
         return min(context.configuration.snapshotCatchUpEntries, index.rawValue - dropped.rawValue)
     }
 
-    /// Drops old entries from memory between snapshots, when they are large. A leader keeps those that a follower
-    /// lacks, until a snapshot's own limits apply.
-    /// - Parameter bytes: of the entries applied since the log was last within its limit; set to 0 when it is again.
+    /// Drops old entries from memory between snapshots if they are large. A leader keeps the entries that a follower
+    /// lacks, until the limits of the next snapshot apply.
+    /// - Parameter bytes: The size of the entries applied since the log was last within its limit. It is set to 0 when
+    ///   the log is within the limit again.
     mutating func trimLog(_ context: MemberContext, bytes: inout Int) {
         let limit = context.configuration.keptLogBytes
         guard bytes > limit / 4, !keepsLog(context) else { return }
@@ -131,7 +133,7 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// Once a tick.
+    /// Records the progress of the followers that have received a snapshot. The member calls this once a tick.
     mutating func observeReceivers(_ context: MemberContext) {
         sending.noteProgress(at: context.now) { peer in
             Self.isBehind(peer, context) ? context.node.status.progress[peer]?.match ?? .zero : .zero
@@ -150,8 +152,9 @@ struct SnapshotCoordinator {
 
     // MARK: Snapshots for peers
 
-    /// 1. Raft requests a snapshot for a peer. It is sent when the backend file is in a known state. A member in
-    /// quarantine or with a damaged file sends none, and a peer whose disk hangs gets none: they would pile up there.
+    /// Step 1 of sending: queues raft's request to send a snapshot, until the backend file is in a known state. A
+    /// member in quarantine or with a damaged file sends none. A peer whose disk hangs gets none, because they would
+    /// pile up there.
     mutating func send(_ message: Message, _ context: MemberContext) {
         let isStalled = context.health.reports(of: [message.to]).contains(where: \.report.isStalled)
         guard context.quarantine == nil, !context.hasDamagedPage, !isStalled, sending.request(message, at: context.now)
@@ -160,9 +163,9 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// 2. The file is copied when its state is known: a commit of everything has just been handed out, or there is
-    /// nothing to commit.
-    /// - Returns: whether the file is to be copied behind the commit.
+    /// Step 2 of sending: fixes the snapshot's metadata once the file's state is known, which is when a commit of all
+    /// changes has just begun or there is nothing to commit.
+    /// - Returns: Whether the backend thread is to copy the file after the commit.
     mutating func copiesDatabase(isCommitting: Bool, _ context: MemberContext) -> Bool {
         guard sending.isWaiting else { return false }
         precondition(!isInstalling, "the file that a peer is to get is about to be replaced")
@@ -186,7 +189,7 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// 3. The backend thread has begun the copy: the messages leave with it.
+    /// Step 3 of sending: hands the snapshot messages to the network, with the copy that the backend thread has begun.
     mutating func databaseCopied(_ copy: BackendCopy, _ context: MemberContext) {
         guard let (messages, snapshot) = sending.copied() else {
             preconditionFailure("a copy of the database that was not requested")
@@ -208,7 +211,7 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// 4. The network reports whether the snapshot has arrived.
+    /// Step 4 of sending: handles the network's report of whether the snapshot has arrived.
     mutating func sent(to peer: MemberID, failed: Bool, _ context: MemberContext) {
         if let pause = sending.ended(peer, failed: failed, bytes: context.applier.backend.size, at: context.now) {
             context.log(
@@ -222,15 +225,15 @@ struct SnapshotCoordinator {
 
     // MARK: Snapshots of a leader
 
-    /// 1. The WAL thread is given a leader's snapshot. An own one that still waits for the backend's commit would be
-    /// recorded behind it, though it is older.
+    /// Step 1 of receiving: records that the WAL thread was given a leader's snapshot. The member's own snapshot is
+    /// dropped if it still waits for the backend, because it is older but would be recorded later in the WAL.
     mutating func expect(_ snapshot: Snapshot, _ context: MemberContext) {
         installation.expect(snapshot.metadata.index)
         guard own?.stage == .awaitingBackend, !context.configuration.has(.recordOlderSnapshotLast) else { return }
         own = nil
     }
 
-    /// 2. The WAL thread has made it durable.
+    /// Step 2 of receiving: records that the WAL thread has made the leader's snapshot durable.
     mutating func received(_ snapshot: Snapshot, _ context: MemberContext) {
         if installation.isInProgress, context.configuration.has(.installOneSnapshotOnly) {
             return context.fail(MemberError(.corruption, "two snapshots at once"))
@@ -238,7 +241,7 @@ struct SnapshotCoordinator {
         installation.durable(snapshot)
     }
 
-    /// 3. The backend thread opens its database, once.
+    /// Step 3 of receiving: returns, once, the snapshot whose database the backend thread is to open.
     mutating func takeInstallation(_ context: MemberContext) -> Snapshot? {
         guard let snapshot = installation.take() else { return nil }
         context.log(
@@ -251,7 +254,8 @@ struct SnapshotCoordinator {
         return snapshot
     }
 
-    /// 4. Its state replaces the member's own (`Member+Replacement.swift`).
+    /// Step 4 of receiving: returns the opened snapshot, whose state replaces the member's
+    /// (`Member+Replacement.swift`).
     mutating func installed(_ index: LogIndex) -> Snapshot {
         let snapshot = installation.finish(index)
         precondition(index > self.index, "the snapshot at \(index) replaces the newer state at \(self.index)")

@@ -1,37 +1,37 @@
 internal import Base
 internal import RaftCore
 
-/// Leaders' snapshots that are being installed: the WAL thread makes them durable, then the backend thread opens their
-/// databases.
+/// Tracks the installation of snapshots from leaders: the WAL thread makes each one durable, and then the backend
+/// thread opens its database.
 ///
-/// Meanwhile the same or another leader may send a newer one. It is opened after the one that is being opened; older
-/// ones that have not been opened yet are skipped.
+/// Meanwhile the same or another leader may send a newer snapshot. It is opened after the one that is being opened, and
+/// older ones that have not been opened yet are skipped.
 ///
 /// Invariants: (1) `opening` is older than `next`; (2) both were expected, and neither is installed.
 struct SnapshotInstallation {
-    /// The newest that was handed to the WAL thread.
+    /// The index of the newest snapshot that was handed to the WAL thread.
     private var expected = LogIndex.zero
-    /// The newest that is installed.
+    /// The index of the newest snapshot that is installed.
     private var installed = LogIndex.zero
-    /// Its database is being opened.
+    /// The snapshot whose database the backend thread is opening.
     private var opening: Snapshot?
-    /// The newest durable one whose database is to be opened next.
+    /// The newest durable snapshot, whose database is to be opened next.
     private var next: Snapshot?
 
     /// Whether a snapshot is being installed, durable or not.
     var isExpected: Bool { expected > installed }
-    /// Whether a durable one is about to replace the backend file, so that commits to that file are useless.
-    /// A comparison of the snapshots themselves with nil would copy them, in each iteration.
+    /// Whether a durable snapshot is about to replace the backend file, so that commits to that file are useless. The
+    /// code tests `isEmpty` because comparing the snapshots themselves with nil would copy them in each iteration.
     @inline(__always) var isInProgress: Bool { opening?.isEmpty != nil || next?.isEmpty != nil }
 
-    /// The snapshot at `index` was handed to the WAL thread.
+    /// Records that the snapshot at `index` was handed to the WAL thread.
     mutating func expect(_ index: LogIndex) {
         precondition(index > expected, "raft took the snapshot at \(index) after the one at \(expected)")
         expected = index
         checkInvariants()
     }
 
-    /// The WAL thread has made a snapshot durable.
+    /// Records that the WAL thread has made a snapshot durable.
     mutating func durable(_ snapshot: Snapshot) {
         precondition(snapshot.metadata.index <= expected, "nobody expected a snapshot at \(snapshot.metadata.index)")
         next = snapshot
@@ -46,7 +46,7 @@ struct SnapshotInstallation {
         return opening
     }
 
-    /// The backend thread has opened the snapshot at `index`.
+    /// Records that the backend thread has opened the snapshot at `index`, and returns that snapshot.
     mutating func finish(_ index: LogIndex) -> Snapshot {
         guard let snapshot = opening.take(), snapshot.metadata.index == index else {
             preconditionFailure("no snapshot at \(index) is being installed")

@@ -2,15 +2,15 @@ package import Base
 package import Platform
 package import RaftCore
 
-/// Snapshots for peers that are too far behind for the log (docs/internals/storage.md).
+/// Tracks the snapshots that a leader sends to peers that are too far behind for the log (docs/internals/storage.md).
 ///
-/// The snapshot that is sent is the state of the backend file after a commit, with index, term, configuration and
-/// membership as of that commit, not the snapshot that raft requested: it is newer, and needs no file of its own.
+/// The leader does not send the snapshot that raft requested. It sends the backend file after a commit, with the index,
+/// term, configuration and membership as of that commit. That state is newer, and needs no file of its own.
 package struct SnapshotSending {
     /// The maximum number of concurrent snapshots (etcd's value), one for each peer.
     package static let limit = 16
-    /// The default time for which the log is kept for the receiver of a snapshot after its arrival, and again for each
-    /// GiB while it has not caught up.
+    /// The default time for which the log is kept for a follower after a snapshot has arrived there. While the follower
+    /// has not caught up, the same time is added for each GiB of the snapshot.
     package static let logRetention: Duration = .seconds(30)
     /// The pause after a failed snapshot; it doubles with each further failure, up to `longestPause`.
     package static let shortestPause: Duration = .milliseconds(500)
@@ -22,26 +22,29 @@ package struct SnapshotSending {
         var until: Instant
     }
 
-    /// Raft's requests that wait until the state of the file is known.
+    /// Raft's snapshot requests that wait until the state of the backend file is known.
     private var waiting: [Message] = []
-    /// The state of the file, now or after the commit under way, and the requests for which it is copied.
+    /// The requests for which the backend file is being copied, and the state that the file has now or will have after
+    /// the running commit.
     private var fixed: (messages: [Message], snapshot: Snapshot)?
     private var inFlight: [MemberID] = []
-    /// Peers to which the last snapshot failed.
+    /// The peers to which the last snapshot failed, each with its backoff.
     private var failures: [Failure] = []
     private var keepsLogUntil = Instant(nanoseconds: 0)
-    /// Peers that may still be installing their snapshots, and when the log stops waiting for them.
+    /// The peers that may still be installing their snapshots, and the time until which the log is kept for each.
     private var receivers: [(peer: MemberID, until: Instant, match: LogIndex)] = []
     private let retention: Duration
 
-    /// - Parameter logRetention: how long the log is kept for the receiver of a snapshot after its arrival.
+    /// Creates a tracker with no snapshots in flight.
+    /// - Parameter logRetention: How long the log is kept for a follower after a snapshot has arrived there.
     package init(logRetention: Duration = Self.logRetention) { retention = logRetention }
 
-    /// Whether requests wait for a known state of the file.
+    /// Whether snapshot requests wait for the backend file to reach a known state.
     package var isWaiting: Bool { !waiting.isEmpty && fixed == nil }
 
-    /// - Returns: false when there are too many, when one is being sent to this peer, or when the last one to it has
-    ///   failed recently.
+    /// Queues raft's request to send a snapshot to a peer.
+    /// - Returns: False if too many snapshots are in flight, if this peer is already getting one, or if the last one to
+    ///   it failed recently.
     package mutating func request(_ message: Message, at now: Instant) -> Bool {
         assert(message.type == .snapshot, "\(message.type.name) needs no copy of the database")
         let peer = message.to
@@ -55,7 +58,8 @@ package struct SnapshotSending {
         return true
     }
 
-    /// The file has this state once the backend thread has finished its current work.
+    /// Assigns `snapshot` to the waiting requests. It describes the backend file once the backend thread has finished
+    /// its current work.
     package mutating func fix(_ snapshot: Snapshot) {
         precondition(fixed == nil, "the requests for the state before would be lost")
         assert(!waiting.isEmpty, "the file is copied for no peer")
@@ -63,7 +67,7 @@ package struct SnapshotSending {
         waiting = []
     }
 
-    /// The file has been copied.
+    /// Marks the snapshots as in flight once the file has been copied, and returns their messages and metadata.
     package mutating func copied() -> (messages: [Message], snapshot: Snapshot)? {
         defer {
             fixed = nil
@@ -73,12 +77,12 @@ package struct SnapshotSending {
         return fixed
     }
 
-    /// The snapshot is not sent.
+    /// Records that no snapshot is in flight to `peer` any longer.
     package mutating func dropped(_ peer: MemberID) { inFlight.removeAll { $0 == peer } }
 
-    /// The transfer of a snapshot to a peer has ended.
-    /// - Parameter bytes: of the database.
-    /// - Returns: after a failure, the pause before the next one to it.
+    /// Records that the transfer of a snapshot to a peer has ended.
+    /// - Parameter bytes: The size of the database.
+    /// - Returns: After a failure, the pause before the next snapshot to this peer.
     package mutating func ended(_ peer: MemberID, failed: Bool, bytes: Int = 0, at now: Instant) -> Duration? {
         dropped(peer)
         receivers.removeAll { $0.peer == peer || $0.until <= now }
@@ -86,7 +90,8 @@ package struct SnapshotSending {
         guard failed else {
             if let former { failures.remove(at: former) }
             keepsLogUntil = now + retention
-            // The receiver reads all of it. If the log moved on meanwhile, it would need the next one, without end.
+            // Keep the log longer for a large database, which the receiver reads completely. If the log moved on
+            // meanwhile, the receiver would need another snapshot, again and again.
             receivers.append((peer, keepsLogUntil + retention * (Double(bytes) / Double(1 << 30)), .zero))
             return nil
         }
@@ -97,15 +102,15 @@ package struct SnapshotSending {
         return pause
     }
 
-    /// The log goes on waiting for a receiver that is behind and moves.
-    /// - Parameter match: the last entry that a peer has; zero if it has caught up.
+    /// Extends the log's retention for each receiver that is still behind but making progress.
+    /// - Parameter match: Returns the last index that a peer has, or zero if the peer has caught up.
     package mutating func noteProgress(at now: Instant, match: (MemberID) -> LogIndex) {
         receivers = receivers.filter { now < $0.until }.map { peer, until, former in
             (peer, match(peer) > former ? max(until, now + retention) : until, match(peer))
         }
     }
 
-    /// A peer was removed from the cluster.
+    /// Forgets the failures of a peer that was removed from the cluster.
     package mutating func forget(_ peer: MemberID) { failures.removeAll { $0.peer == peer } }
 
     /// Whether the log must not be truncated now.

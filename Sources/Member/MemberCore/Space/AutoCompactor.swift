@@ -2,24 +2,25 @@ package import Platform
 
 /// How much history automatic compaction keeps.
 public enum HistoryRetention: Sendable, Equatable {
-    /// `--auto-compaction-mode periodic`: the revisions of this period; positive.
+    /// Keeps the revisions of this period, which must be positive (`--auto-compaction-mode periodic`).
     case period(Duration)
-    /// `--auto-compaction-mode revision`: this number of revisions; positive.
+    /// Keeps this number of revisions, which must be positive (`--auto-compaction-mode revision`).
     case revisions(Int64)
 }
 
-/// Decides when history is compacted and up to which revision, by etcd's rules. With a period, the revision is sampled
-/// ten times in an hour, or in the period if that is shorter, and history is compacted once in each period, at least
-/// hourly. With a number of revisions, it is compacted every five minutes. A pure value, called with each tick.
+/// Decides when history is compacted and up to which revision, by etcd's rules. The member calls `due` at each tick.
+///
+/// With a period, the revision is sampled ten times an hour, or ten times per period if that is shorter. History is
+/// then compacted once per period, and at least hourly. With a number of revisions, it is compacted every five minutes.
 package struct AutoCompactor: Sendable {
     private static let longestInterval: Duration = .seconds(3600)
     private static let samples = 10
     private static let revisionInterval: Duration = .seconds(300)
 
     private let retention: HistoryRetention
-    /// When the next revision is sampled or checked.
+    /// The time at which the revision is next sampled or checked.
     private var next: Instant
-    /// The oldest first.
+    /// The sampled revisions, oldest first.
     private var noted: [Int64] = []
     private var lastCompaction: Instant
     private var hasCompacted = false
@@ -38,10 +39,11 @@ package struct AutoCompactor: Sendable {
         }
     }
 
+    /// Returns the revision to compact now, if any.
     /// - Parameters:
-    ///   - revision: the store's.
-    ///   - isLeader: only the leader compacts; the others sample revisions, so that they can take over.
-    /// - Returns: the revision to compact now, if any.
+    ///   - revision: The store's current revision.
+    ///   - isLeader: Whether this member leads. Only the leader compacts, but the others sample revisions so that they
+    ///     can take over.
     package mutating func due(at now: Instant, revision: Int64, isLeader: Bool) -> Int64? {
         guard now >= next else { return nil }
         switch retention {

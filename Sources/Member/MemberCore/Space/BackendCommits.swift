@@ -7,27 +7,27 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// A copy of the backend file for a client.
+/// A client's request for a copy, or a hash, of the backend file.
 package struct BackendCopyOrder: Sendable {
     package var address: RequestToken
     /// The file must hold this entry's effects before it is copied.
     package var index: LogIndex
     package var storageVersion: String
-    /// Only the file's hash is wanted, for which the version that the member itself reads is enough.
+    /// Whether the client wants only the file's hash. That needs no copy: the version that the member reads is enough.
     package var isToHash = false
-    /// From then on a full disk fails the request.
+    /// The time from which the request fails if a full disk still keeps its entries out of the file.
     var fullDiskDeadline = Instant(nanoseconds: 0)
-    /// The file may get later changes too, so the caller's rights are checked again with the result.
+    /// The client whose rights are checked again with the result, because the file may also get later changes.
     var caller: Caller?
 }
 
-/// The backend thread has committed a batch.
+/// The backend thread's report that it has committed a batch.
 package struct BackendCompletion: Sendable {
     package var result: CommitResult
     package var seconds: Double
     /// Readers that keep much of the file from being reused.
     package var longReaders: [BackendFile.LongReader] = []
-    /// All readers of the file.
+    /// The number of open readers of the file.
     package var openReaders = 0
 
     package init(result: CommitResult, seconds: Double) {
@@ -36,21 +36,22 @@ package struct BackendCompletion: Sendable {
     }
 }
 
-/// When the applied state is committed to the backend file, and the copies of that file that clients wait for.
+/// Decides when the applied state is committed to the backend file, and tracks the copies of that file that clients
+/// wait for.
 struct BackendCommits {
     private var copies: [BackendCopyOrder] = []
-    /// Copies requested from the backend thread.
+    /// The number of copies that the backend thread has been asked for and has not reported yet.
     private var copiesInFlight = 0
     var schedule: CheckpointSchedule
     private var cycles: CompactionCycles
     private var nextReaderReport: Instant
-    /// A batch that waits until the log has its entries: the backend file must not be ahead of the log.
+    /// A batch that waits until its entries are durable, because the backend file must not be ahead of the WAL.
     private var held: (batch: CommitBatch, sequence: UInt64)?
-    /// The file is to be copied for peers, behind that batch if there is one.
+    /// Whether the file is to be copied for peers, after the held batch if there is one.
     var copiesDatabase = false
-    /// The commit under way will never end, because it needs a damaged page. Only another file can take a commit.
+    /// Whether the running commit will never end, because it needs a damaged page. Commits resume only with a new file.
     var isAbandoned: Bool = false
-    /// When the backend thread got the commit under way, and after how long that is logged again.
+    /// The start of the running commit, and the duration at which it is next logged as stalled.
     private var running: (since: Instant, nextReport: Duration)?
 
     init(_ configuration: MemberConfiguration, now: Instant) {
@@ -59,23 +60,25 @@ struct BackendCommits {
         nextReaderReport = now
     }
 
-    /// Tells the backend how much free space its file keeps. A full disk needs all of it back.
+    /// Tells the backend how much free space to keep in its file. On a full disk it keeps none.
     mutating func planFreeSpace(isDiskFull: Bool, _ context: MemberContext) {
         if isDiskFull { cycles = CompactionCycles(now: context.now) }
         context.applier.backend.room = cycles.room(compacted: context.applier.store.compactRevision, at: context.now)
     }
 
-    /// Whether the schedule demands a commit.
+    /// Returns whether a checkpoint is due.
     /// - Parameters:
-    ///   - entryBytes: of the entries applied since the last commit began; they count although they change nothing.
-    ///   - isUrgent: whether another part needs the commit soon.
+    ///   - entryBytes: The memory of the entries applied since the last commit began. Even entries that change nothing
+    ///     count.
+    ///   - isUrgent: Whether another part of the member needs the commit soon.
     mutating func isDue(entryBytes: Int, isUrgent: Bool, _ context: MemberContext) -> Bool {
         let backend: BufferedBackend = context.applier.backend
         guard backend.hasChanges else {
             schedule.update(nil, at: context.now)
             return false
         }
-        // Space that a compaction has freed counts only then, and the file shrinks by a step with each commit.
+        // Freeing space is urgent: a compaction's space counts as free only after a commit, and the file shrinks by one
+        // step with each commit.
         let freesSpace: Bool = context.applier.store.hasUnwrittenRemoval || backend.isReclaiming
         schedule.update(
             CheckpointSchedule.Gathered(
@@ -84,11 +87,12 @@ struct BackendCommits {
         return schedule.due.map { $0 <= context.now } ?? false
     }
 
-    /// Nil if the commit is overdue: it waits for another one, or for a new file, whose end is an event.
+    /// Returns the time of the next checkpoint, or nil if none is planned or it is overdue. An overdue one needs no
+    /// timer: it waits for another commit or for a new file, and both end with an event.
     func nextCommit(after now: Instant) -> Instant? { schedule.due.flatMap { $0 > now ? $0 : nil } }
 
-    /// Begins a commit of all that is applied.
-    /// - Returns: false if nothing has changed, or a commit is under way.
+    /// Begins a commit of everything that is applied.
+    /// - Returns: False if nothing has changed, or another commit is running.
     mutating func begin(_ context: MemberContext) -> Bool {
         guard let batch = context.applier.backend.freeze() else { return false }
         schedule.began()
@@ -97,7 +101,8 @@ struct BackendCommits {
         return true
     }
 
-    /// Hands the backend thread what the log allows.
+    /// Hands the held batch to the backend thread once its entries are durable in the WAL, followed by any copy for
+    /// peers.
     mutating func release(into output: inout MemberOutput, _ context: MemberContext) {
         if let (batch, sequence) = held {
             guard context.node.isDurable(sequence) else { return }
@@ -108,10 +113,10 @@ struct BackendCommits {
         output.copiesDatabase = exchange(&copiesDatabase, with: false)
     }
 
-    /// For a stop, which completes the log first.
+    /// Takes the held batch for a shutdown. The caller must make the WAL durable before it commits the batch.
     mutating func takeHeld() -> CommitBatch? { held.take()?.batch }
 
-    /// How long the backend thread has had its commit; zero without one.
+    /// Returns how long the backend thread has been working on its commit, or zero if none is running.
     func stall(at now: Instant) -> Duration { running.map { now - $0.since } ?? .zero }
 
     /// Logs a commit that hangs: after a second, then each time the stall has doubled.
@@ -167,8 +172,8 @@ struct BackendCommits {
                 fullDiskDeadline: context.now + DiskSpace.retryInterval * 2, caller: caller))
     }
 
-    /// Takes out the copies that the backend thread can make now, and answers requests for hashes. Refuses those whose
-    /// entries a full disk keeps out of the file.
+    /// Returns the copies that the backend thread can make now, and answers the requests for hashes. Refuses the
+    /// requests whose entries a full disk keeps out of the file.
     mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
         if context.hasDamagedPage {
@@ -197,7 +202,8 @@ struct BackendCommits {
         return ready
     }
 
-    /// A large file takes seconds to hash: the receiver of the response does it on a thread of its own.
+    /// Answers a request for the file's hash. Hashing a large file takes seconds, so the receiver of the response does
+    /// it on a separate thread.
     private func answerHash(_ order: BackendCopyOrder, _ context: MemberContext) {
         do throws(EtcdError) { try context.authorizeAgain(.hash, for: order.caller) } catch {
             return context.responses.refuse(order.address, error)

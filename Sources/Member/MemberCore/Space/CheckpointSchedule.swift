@@ -1,17 +1,17 @@
 internal import Platform
 
-/// When the applied state is committed to the backend file. The log holds every change, so the file is a checkpoint:
-/// it shortens the next start, frees memory, and is what a copy of the file holds. A pure state machine:
-/// docs/internals/storage.md, "Checkpoints".
+/// Decides when the applied state is committed to the backend file. The WAL holds every change, so that commit is a
+/// checkpoint: it shortens the next start, frees memory, and determines what a copy of the file holds. This is a pure
+/// state machine; see docs/internals/storage.md, "Checkpoints".
 package struct CheckpointSchedule {
-    /// What has been applied since the last commit began.
+    /// A summary of the changes that have been applied since the last commit began.
     struct Gathered {
         var bytes: Int
-        /// Something other than the next start depends on the commit.
+        /// Whether something other than the speed of the next start depends on the commit.
         var isUrgent: Bool
     }
 
-    /// What applying the entries again may add to a start.
+    /// The maximum time that replaying the entries since the last checkpoint may add to a start.
     package static let replayLimit: Duration = .milliseconds(250)
 
     private let shortest: Duration
@@ -20,35 +20,37 @@ package struct CheckpointSchedule {
     private var oldestChange: Instant?
     private var urgentBy: Instant?
     private var replay: Duration = .zero
-    /// Nil while the file lacks nothing.
+    /// The time at which the next checkpoint is due, or nil while the file is up to date.
     private(set) var due: Instant?
 
     init(_ configuration: MemberConfiguration) {
         precondition(configuration.backendBatchInterval > .zero, "without an interval each entry would be committed")
         shortest = configuration.backendBatchInterval
         longest = configuration.checkpointAge
-        // Rows count towards the quota with their pages only when they are in the file.
+        // The quota bounds the unwritten bytes too, because a row's pages count towards it only once they are in the
+        // file.
         let quota: Int = Int(configuration.quotaBytes ?? .max)
         byteLimit = min(configuration.checkpointBytes, quota / 64, configuration.backendBacklogBytes / 32)
     }
 
-    /// - Parameter gathered: nil if a commit would write nothing.
+    /// Recomputes when the next checkpoint is due.
+    /// - Parameter gathered: The unwritten changes, or nil if a commit would write nothing.
     mutating func update(_ gathered: Gathered?, at now: Instant) {
         guard let gathered else { return began() }
         let since: Instant = oldestChange ?? now
         let isEnough: Bool = gathered.bytes >= byteLimit || replay >= Self.replayLimit
         let wait: Duration = isEnough ? shortest : longest
         let planned: Instant = since + max(shortest, wait)
-        // Not at once: a compaction may remove the rows that wait.
+        // Even an urgent checkpoint waits briefly, because a compaction may still remove the unwritten rows.
         if gathered.isUrgent, urgentBy == nil { urgentBy = now + shortest }
         oldestChange = since
         due = min(planned, urgentBy ?? planned)
     }
 
-    /// Applying entries took this long.
+    /// Adds the time that applying entries took to the estimate of the replay time.
     mutating func applied(in duration: Duration) { replay += duration }
 
-    /// A commit of all changes has begun.
+    /// Resets the schedule, because a commit of all changes has begun.
     mutating func began() {
         oldestChange = nil
         urgentBy = nil

@@ -8,13 +8,14 @@ internal import Platform
 /// Removes the history of compacted revisions in slices, and proposes the compactions that the operator's retention
 /// demands.
 struct Compaction {
-    /// A compaction sorts a row, may hash it, and removes it. This lets it take twice as many rows as are written.
+    /// The units of work that a compaction gets for each written row. It sorts, may hash, and removes each row, so six
+    /// units let it process twice as many rows as are written.
     private static let unitsPerRow: Int = 6
 
     /// Responses to physical compactions, ascending by revision. They wait until the history is gone from the backend
     /// file: before that a crash would restore it, and a backup would hold it.
     private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
-    /// When the current removal of history began, and how many rows the store had removed until then.
+    /// The start of the current removal of history, and the store's count of removed rows at that time.
     private var begun: (time: Instant, removedRows: Int)?
     private var automatic: AutoCompactor?
     private var nextSlice: Instant
@@ -29,20 +30,20 @@ struct Compaction {
         !waiting.isEmpty && context.applier.store.hasUnwrittenRemoval
     }
 
-    /// When the next slice is due; nil while no history is being removed.
+    /// Returns the time at which the next slice is due, or nil while no history is being removed.
     func due(_ context: MemberContext) -> Instant? { context.applier.store.isCompacting ? nextSlice : nil }
 
-    /// A client's compaction has been applied: it is answered when the history is gone from the file.
+    /// Holds the response to an applied physical compaction until the history is gone from the file.
     mutating func applied(answering address: RequestToken, with message: [UInt8], _ context: MemberContext) {
         assert(!message.isEmpty, "the response to a compaction lacks its header")
         waiting.append((context.applier.store.compactRevision, address, message))
     }
 
-    /// Removes a slice of history after each pause, and further slices for this iteration's writes.
+    /// Removes a slice of history after each pause, and further slices in proportion to this iteration's writes.
     /// - Parameters:
-    ///   - ranges: those that need the history delay its removal. No new one needs it.
-    ///   - isAwaited: whether a defragmentation waits for the removal.
-    ///   - isUrgent: whether the space is needed. Only then does it cut off a client that reads.
+    ///   - ranges: The reads in progress. Those that need the history delay its removal; no new read can need it.
+    ///   - isAwaited: Whether a defragmentation waits for the removal.
+    ///   - isUrgent: Whether the space is needed now. Only then is a client that is still reading cut off.
     mutating func removeHistory(
         behind ranges: inout RangeReads, at pace: Pace, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
     ) {
@@ -61,7 +62,7 @@ struct Compaction {
         }
     }
 
-    /// - Returns: false if the removal has to wait.
+    /// Removes one slice of history, and returns false if the removal has to wait.
     private mutating func removeSlice(
         behind ranges: inout RangeReads, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
     ) -> Bool {
@@ -92,7 +93,7 @@ struct Compaction {
         }
     }
 
-    /// Writes etcd's line with etcd's fields, which operators' scripts read.
+    /// Logs the end of a compaction with etcd's message and fields, which operators' scripts read.
     private func logEnd(at revision: Int64, took: Duration, rows: Int, _ context: MemberContext) {
         var line: LogLine = LogLine(.info, "finished scheduled compaction", ["took": GoDuration.format(took)])
         line.add("compact-revision", number: revision)
@@ -106,7 +107,7 @@ struct Compaction {
         context.lines.append(line)
     }
 
-    /// Proposes the compaction that is due. One that is lost or refused is due again.
+    /// Proposes the automatic compaction that is due. If it is lost or refused, a later one makes up for it.
     mutating func proposeDue(_ context: MemberContext) {
         let store = context.applier.store
         let revision = store.currentRevision
@@ -119,7 +120,7 @@ struct Compaction {
         context.proposeAsLeader([(.compaction, request)])
     }
 
-    /// The backend file has got another commit.
+    /// Answers, after a backend commit, the physical compactions whose history is now gone from the file.
     mutating func committed(_ context: MemberContext) {
         let removed = context.applier.store.removedRevision
         let done = waiting.prefix { $0.revision <= removed }

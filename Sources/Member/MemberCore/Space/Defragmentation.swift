@@ -11,26 +11,28 @@ package enum DefragmentationProgress: Sendable {
     case unfinished
     /// The new file is in use, and holds what the last commit has written.
     case finished(StoredVersion)
-    /// The former file is still in use.
+    /// The defragmentation has failed, and the former file is still in use.
     case failed(BackendError)
 }
 
-/// Clients' requests to rewrite the backend file. The backend thread copies it one step at a time, between commits.
+/// Runs the defragmentations that clients request. The backend thread copies the file one step at a time, between
+/// commits.
 struct Defragmentation {
     private enum Stage {
         case idle
-        /// The file lacks changes from before the request, until the commit with this number.
+        /// The run waits for the commit with this number, which writes the changes from before the request.
         case awaitingCommit(Int)
         case copying(since: Instant, hasStep: Bool)
     }
 
     private var stage: Stage = .idle
-    /// The sizes of the file when the present run began.
+    /// The sizes of the file when the current run began.
     private var sizesBefore: (size: Int, inUse: Int) = (0, 0)
-    /// Those that the present run answers.
+    /// The requests that the current run answers.
     private var served: [RequestToken] = []
-    /// Those that came later: the present copy may hold values that have been compacted since.
-    /// Each waits until the history that was compacted at its arrival is gone; ascending by that revision.
+    /// The requests that wait for a later run, because the current copy may hold values that have been compacted since.
+    /// Each waits until the history that was compacted at its arrival is gone. They are in ascending order of that
+    /// revision.
     private var waiting: [(address: RequestToken, revision: Int64)] = []
 
     var isRequested: Bool { !waiting.isEmpty }
@@ -42,10 +44,11 @@ struct Defragmentation {
         waiting.append((address, context.applier.store.compactRevision))
     }
 
-    /// Whether the backend thread is to take the next step now. Not to be called while the file is being replaced.
+    /// Returns whether the backend thread should run the next step now. It must not be called while the file is being
+    /// replaced.
     mutating func takeStep(_ context: MemberContext) -> Bool {
         if served.isEmpty, waiting.isEmpty { return false }
-        // A copy that has begun fails at its next step, which removes it.
+        // A copy that has begun is left to fail at its next step, which also removes the partial file.
         if context.hasDamagedPage, !isCopying {
             refuseAll(context.damagedPageError, context)
             stage = .idle
@@ -91,7 +94,7 @@ struct Defragmentation {
         served = []
     }
 
-    /// The run starts over with the new store's file.
+    /// Restarts the defragmentation on the new store's file.
     mutating func storeReplaced(_ context: MemberContext) {
         if case .copying(_, hasStep: true) = stage { preconditionFailure("a step has followed the file's replacement") }
         waiting = (served + waiting.map(\.address)).map { ($0, context.applier.store.compactRevision) }
@@ -107,7 +110,7 @@ struct Defragmentation {
 
     // MARK: Log
 
-    /// Writes etcd's line with etcd's fields, which operators' scripts read.
+    /// Logs the end of a defragmentation with etcd's message and fields, which operators' scripts read.
     private func logEnd(took: Duration, _ context: MemberContext) {
         let backend: BufferedBackend = context.applier.backend
         var line: LogLine = Self.line("finished defragmenting directory", context)

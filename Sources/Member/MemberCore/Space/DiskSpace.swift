@@ -1,27 +1,28 @@
 internal import Base
 internal import Platform
 
-/// Whether the member's disk is full, as reported by its threads. They retry failed writes every `retryInterval`.
+/// Tracks whether the member's disk is full, from the failed writes that its threads report. The threads retry such
+/// writes every `retryInterval`.
 package struct DiskSpace {
     package static let retryInterval: Duration = .seconds(1)
     private static let logInterval: Duration = .seconds(60)
 
-    /// Nil while no write waits for space.
+    /// The time at which a write last failed for lack of space, or nil if none has.
     private var lastRefusal: Instant?
     private var nextLine: Instant?
     private var nextTurnOfLog: Instant?
 
     func isFull(at now: Instant) -> Bool { lastRefusal.map { now - $0 < Self.retryInterval * 3 } ?? false }
 
-    /// Whether to wake the log, which frees space only when it has work. At most once in `retryInterval`.
+    /// Returns whether to wake the WAL thread, which frees space only when it has work. The result is true at most once
+    /// per `retryInterval`.
     mutating func takeTurnOfLog(at now: Instant) -> Bool {
         if let nextTurnOfLog, now < nextTurnOfLog { return false }
         nextTurnOfLog = now + Self.retryInterval
         return true
     }
 
-    /// A write failed for lack of space.
-    /// - Returns: whether it is time to log it.
+    /// Records that a write failed for lack of space, and returns whether it is time to log that.
     mutating func refused(at now: Instant) -> Bool {
         lastRefusal = now
         if let nextLine, now < nextLine { return false }

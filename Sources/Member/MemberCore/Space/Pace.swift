@@ -6,11 +6,11 @@ internal import MartletMVCC
 /// behind without limit, because an iteration applies any number of writes. So it gets further slices for the rows of
 /// each iteration, and the writers wait for those. Slices that the work does not need at once are not saved up.
 struct Pace {
-    /// The store's rows and bytes when the iteration before had applied its entries, and when this one had.
+    /// The store's counts of written rows and bytes after the previous iteration; `current` has them after this one.
     private var former: (rows: Int, bytes: Int) = (0, 0)
     private var current: (rows: Int, bytes: Int) = (0, 0)
 
-    /// Called once in each iteration, after its entries have been applied.
+    /// Records how much the store has written. The member calls this in each iteration, after applying entries.
     mutating func note(_ counters: StoreCounters) {
         former = current
         current = (counters.puts + counters.tombstones, counters.putBytes)
@@ -18,11 +18,11 @@ struct Pace {
         if current.rows < former.rows || current.bytes < former.bytes { former = current }
     }
 
-    /// The further slices that a kind of work gets in this iteration.
+    /// Returns the number of extra slices that a kind of background work gets in this iteration.
     /// - Parameters:
-    ///   - size: the units of work in one slice.
-    ///   - unitsPerRow: for each row that was written, and for each KiB of it. It must be well above what the work
-    ///     needs, so that a backlog shrinks while the writes go on.
+    ///   - size: The units of work in one slice.
+    ///   - unitsPerRow: The units earned for each written row, and for each written KiB. It must be well above what the
+    ///     work needs, so that a backlog shrinks while the writes continue.
     func slices(of size: Int, unitsPerRow: Int) -> Int {
         func earned(by written: (rows: Int, bytes: Int)) -> Int {
             (written.rows + written.bytes / 1024) * unitsPerRow / size

@@ -5,35 +5,39 @@ internal import MartletEtcdProto
 package import MartletMVCC
 internal import Platform
 
-/// `--quota-policy=reserve`: near the quota the member finds out who holds the space, and the leader compacts early.
-/// Above the quota it refuses whoever grows (``ReserveShares``). Nothing of this is replicated.
+/// Implements `--quota-policy=reserve`. Near the quota the member builds a ledger of which key prefixes hold the space,
+/// and the leader compacts early. Above the quota the member refuses the writers whose data grow (``ReserveShares``).
+/// None of this state is replicated.
 struct QuotaReserve {
-    /// Percentages of the quota. The ledger begins where space becomes scarce, and ends well below that.
+    /// The percentage of the quota below which the ledger is dropped, well below that at which it is built. The next
+    /// two constants are percentages of the quota too.
     private static let ledgerEnd: Int = 70
     private static let compactionStart: Int = 90
     private static let compactionGoal: Int = 75
-    /// The reserve counts as left only below this, so that a store that hovers at its quota renews no shares.
+    /// The percentage of the quota below which the store has left the reserve. The margin keeps a store that hovers at
+    /// its quota from resetting the writers' shares.
     private static let reserveExit: Int = 95
-    /// Some milliseconds of work; see `KeyValueStore.surveyRows(limit:isFetched:)`.
+    /// The size of one slice of the ledger's scan, a few milliseconds of work; see
+    /// `KeyValueStore.surveyRows(limit:isFetched:)`.
     private static let scanSlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
 
     private let quota: Int
     private let size: Int
     private var shares: ReserveShares
-    /// The store's revision once a second, back to the first that is older than the history that always stays.
+    /// The store's revision, sampled once a second, back to the first sample that is older than `shortestHistory`.
     private var samples: [(at: Instant, revision: Int64)] = []
     /// The number of leases when the quota was reached. Leases have no prefix, so all further ones share an account.
     private var leasesAtMark: Int?
     private var nextSample: Instant
     private var nextCompaction: Instant
     private var nextRefusalLine: Instant
-    /// The prefix that the log has named last, and when it may name another one.
+    /// The prefix that the last warning named as filling the store, and the time from which another may be named.
     private var named: (prefix: [UInt8]?, until: Instant)?
-    /// Whether the rows of the survey's next slice are in memory.
+    /// The state of fetching the rows of the scan's next slice into memory.
     var rows: AwaitedRead.Rows = .unchecked
 
-    /// Nil without a reserve.
+    /// Creates the reserve, or returns nil if the configuration has none.
     init?(_ configuration: MemberConfiguration, now: Instant) {
         guard let quota = configuration.quotaBytes, configuration.reserveBytes > 0 else { return nil }
         self.quota = Int(quota)
@@ -48,12 +52,13 @@ struct QuotaReserve {
 
     // MARK: Changes
 
-    /// Refuses a change for which its writer has no room. One that would pass the end of the reserve is the alarm's.
+    /// Refuses a write whose writer has used up its share of the reserve. A write that would exceed the whole reserve
+    /// is left to the NOSPACE alarm.
     mutating func check(
         _ kind: ProposalKind, _ message: [UInt8], from client: ClientKey, _ context: MemberContext
     ) throws(EtcdError) {
         let store: KeyValueStore = context.applier.store
-        // Before the quota is reached, so that the connections of honest writers are no newcomers then.
+        // Track connections before the quota is reached, so that well-behaved writers do not count as new ones then.
         if store.ledger != nil { shares.note(client, at: context.now) }
         guard let bound = kind.costBound(message), store.bytesForQuota + Int(bound) >= quota else { return }
         var cost: Int = Int(try context.decode { () throws(WireError) in try kind.cost(message) })
@@ -71,7 +76,8 @@ struct QuotaReserve {
             let change: ReserveShares.Change = try Self.change(by: put, in: message, context)
             if put.ignoresValue { cost += change.length }
             let prefix: [UInt8] = SpaceLedger.prefix(of: message.span.bytes.extracting(put.key))
-            // Until the ledger is complete anybody may be the runaway, so the client of a new key has to ask again.
+            // Until the ledger is complete any prefix may be the runaway writer, so a client that creates a key must
+            // retry.
             guard store.ledger?.isMarked == true || change.growth != nil else { throw .retryElsewhere }
             let growth: Int = store.ledger.flatMap { $0.isMarked ? $0.account(of: prefix).growth : nil } ?? 0
             let verdict: ReserveShares.Verdict = shares.judge(change, held: growth + cost, used: used)
@@ -113,7 +119,8 @@ struct QuotaReserve {
         context.log(.warn, "the quota is reached: writers that grow are refused, all others go on", fields(context))
     }
 
-    /// The rows alone do not show that a key has grown, or has replaced another one, once its history is compacted.
+    /// Stores the ledger's marks in the backend. Once history is compacted, the rows alone do not show that a key has
+    /// grown or has replaced another one.
     private func storeMarks(_ context: MemberContext) {
         let store = context.applier.store
         let backend = context.applier.backend
@@ -148,8 +155,8 @@ struct QuotaReserve {
         store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
     }
 
-    /// Called in each iteration.
-    /// - Returns: the rows that another thread has to bring into memory for the next slice.
+    /// Runs a slice of the scan that builds the ledger. The member calls this in each iteration.
+    /// - Returns: The rows that another thread has to bring into memory for the next slice.
     mutating func scan(_ context: MemberContext) -> SurveyFetch? {
         let store: KeyValueStore = context.applier.store
         beginLedger(of: store)
@@ -168,7 +175,8 @@ struct QuotaReserve {
 
     func hasWork(_ context: MemberContext) -> Bool { rows == .unchecked && context.applier.store.hasRowsToSurvey }
 
-    /// Called once a tick.
+    /// Samples the revision once a second, updates the reserve's state, and compacts early if needed. The member calls
+    /// this once a tick.
     mutating func tick(_ context: MemberContext) {
         guard context.now >= nextSample else { return }
         nextSample = context.now + .seconds(1)
@@ -215,12 +223,13 @@ struct QuotaReserve {
     private mutating func compact(through newest: Int64, _ context: MemberContext) {
         let store: KeyValueStore = context.applier.store
         let used: Int = store.bytesForQuota
-        // The size says nothing before the last compaction has reached the file.
+        // The store's size is meaningless until the last compaction has reached the file.
         guard context.node.isLeader, used >= percent(Self.compactionStart), context.now >= nextCompaction,
             store.removedRevision == store.compactRevision,
             let found = store.ledger?.compaction(freeing: used - percent(Self.compactionGoal), through: newest)
         else { return }
-        // A compaction reads all rows. In the reserve it has to come before an honest writer has used up its share.
+        // A compaction reads all rows, so it must free enough to be worthwhile. Within the reserve the threshold falls,
+        // so that it comes before a well-behaved writer has used up its share.
         let much: Int = used < quota ? quota / 16 : min(quota / 16, (quota + size - used) / 32)
         var request: [UInt8] = []
         Wire.appendVarintField(1, UInt64(found.revision), to: &request)
@@ -237,14 +246,14 @@ struct QuotaReserve {
 }
 
 extension MemberConfiguration {
-    /// Whether the store in a file of this length may be so full that ``survey(_:sizes:)`` adds it up.
+    /// Returns whether the store in a file of this length may be so full that ``survey(_:sizes:)`` scans it.
     package func maySurvey(fileBytes: Int64) -> Bool {
         reserveBytes > 0 && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
     }
 
-    /// Adds up a store that is nearly full before the member uses it, so that its first decision is as good as its
-    /// later ones. Blocks.
-    /// - Parameter sizes: of the store's rows, which otherwise are read again.
+    /// Builds the ledger of a nearly full store before the member starts, so that the member's first decision is as
+    /// good as its later ones. This call blocks.
+    /// - Parameter sizes: The sizes of the store's rows. Without them the rows are read again.
     package func survey(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
         QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
         if let sizes { store.surveyRows(sizes) }

@@ -6,10 +6,11 @@ internal import MartletMVCC
 internal import MartletMembership
 internal import Platform
 
-/// The space for the member's data: its quota with the NOSPACE alarm, and the disk.
+/// Guards the space for the member's data: enforces the quota, raises and clears the NOSPACE alarm, and tracks whether
+/// the disk is full.
 struct SpaceAlarm {
     private var disk = DiskSpace()
-    /// A proposal that raises or clears this member's alarm is pending.
+    /// Whether a proposal that raises or clears this member's alarm is pending.
     private var isChanging = false
 
     func isDiskFull(at now: Instant) -> Bool { disk.isFull(at: now) }
@@ -21,8 +22,9 @@ struct SpaceAlarm {
             || context.applier.backend.liveBytes >= quota / 100 * MemberLimits.scarceQuotaPercent
     }
 
-    /// Refuses what would take the backend over its quota, and raises the alarm that makes every member refuse it. On a
-    /// full disk it refuses whatever needs space, unless a quorum has some: what is left must serve deletions.
+    /// Refuses a write that would take the backend over its quota, and raises the alarm that makes every member refuse
+    /// such writes. On a full disk it refuses any write that needs space, unless a quorum has space, because the
+    /// remaining space must serve deletions.
     mutating func check(
         _ kind: ProposalKind, _ message: [UInt8], _ context: MemberContext
     ) throws(EtcdError) {
@@ -33,18 +35,18 @@ struct SpaceAlarm {
         }
         guard let quota = context.configuration.alarmBytes else { return }
         let size = Int64(context.applier.store.bytesForQuota)
-        // Most of the time there is room for the upper bound, and the exact cost is not needed.
+        // Usually even the upper bound fits, and the exact cost need not be computed.
         if size + bound < quota { return }
         let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
         assert(cost <= bound, "a request costs \(cost), above its bound of \(bound): it could exceed the quota")
-        // A transaction that only deletes is the way out.
+        // A transaction that only deletes costs nothing and is always allowed, because it is how clients free space.
         if cost == 0 || size + cost < quota { return }
         raise(context)
         throw .noSpace
     }
 
-    /// The alarm stops all members. So one that still holds compacted history, because it is slow, catches up or
-    /// cannot write, raises none: the others may have room.
+    /// Proposes the NOSPACE alarm, unless this member still holds compacted history because it is slow, is catching up
+    /// or cannot write. The alarm stops writes on all members, and the others may still have headroom.
     mutating func raise(_ context: MemberContext) {
         let store = context.applier.store
         guard store.removedRevision == store.compactRevision || context.configuration.has(.alarmForOwnBacklog) else {
@@ -55,7 +57,7 @@ struct SpaceAlarm {
         propose(raised: true, context)
     }
 
-    /// Clears this member's alarm once there is clearly room again, so that no operator has to.
+    /// Clears this member's alarm once usage is clearly below the quota again, so that no operator has to.
     mutating func clear(_ context: MemberContext) {
         if context.configuration.has(.alarmForOwnBacklog),
             context.applier.backend.liveBytes > context.configuration.quotaBytes ?? .max
@@ -78,13 +80,13 @@ struct SpaceAlarm {
         assert(!isChanging, "two proposals would change the alarm, in an unknown order")
         isChanging = true
         let request = InternalRequestEncoder.noSpaceAlarm(of: context.localID, raised: raised)
-        // It carries no identity: only clients' alarms are checked, before they are proposed.
+        // The entry carries no identity, because only clients' alarms are checked, and that before they are proposed.
         context.propose(own: .alarm, until: context.now + context.configuration.requestTimeout) {
             ProposalKind.alarm.entry(request, requestID: $0)
         }
     }
 
-    /// The pending proposal has been applied, or has expired.
+    /// Records that the pending alarm proposal has been applied or has expired.
     mutating func proposalEnded() {
         assert(isChanging, "a proposal has ended that was not pending")
         isChanging = false
@@ -92,7 +94,7 @@ struct SpaceAlarm {
 
     mutating func takeTurnOfLog(at now: Instant) -> Bool { disk.takeTurnOfLog(at: now) }
 
-    /// A thread could not write because the disk is full; it tries again.
+    /// Records that a thread could not write because the disk is full. The thread retries the write.
     mutating func writeRefused(_ error: MemberError, _ context: MemberContext) {
         assert(error.kind == .noSpace, "more space does not help: \(error)")
         guard disk.refused(at: context.now) else { return }

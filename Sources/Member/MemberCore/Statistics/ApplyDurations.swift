@@ -20,7 +20,7 @@ struct ApplyDurations {
         }
     }
 
-    /// With etcd's names for the kinds.
+    /// The histograms, labelled with etcd's names for the kinds of request.
     var metrics: [MemberStatistics.Labelled] {
         all.map { .init(operation: Self.name(of: $0.kind), success: $0.succeeded, durations: $0.durations) }
     }

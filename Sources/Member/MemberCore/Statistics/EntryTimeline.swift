@@ -1,11 +1,11 @@
 internal import Base
 internal import Platform
 
-/// When the latest entries of the log were appended, synced and committed on this member, to explain slow requests.
-/// Times are the starts of the member's iterations. The entries that one iteration appends share a record.
+/// Records when the latest log entries were appended, synced and committed on this member, to explain slow requests.
+/// The times are the starts of the member's iterations. The entries that one iteration appends share a record.
 struct EntryTimeline {
     private struct Record {
-        /// Of the work for the WAL thread.
+        /// The sequence number of the WAL work that writes these entries.
         var sequence: UInt64
         var lastIndex: LogIndex
         var appended: Instant
@@ -13,13 +13,14 @@ struct EntryTimeline {
         var committed: Instant?
     }
 
-    /// Records kept; older requests have none.
+    /// The maximum number of records. Older requests have no record.
     private static let limit = 1024
 
-    /// Ascending by sequence and index.
+    /// The records, in ascending order of both sequence number and index.
     private var records: [Record] = []
 
-    /// - Parameter lastIndex: of the log. If it is lower than before, entries were replaced.
+    /// Records that entries were handed to the WAL thread.
+    /// - Parameter lastIndex: The last index of the log. If it is lower than before, entries were replaced.
     mutating func appended(_ sequence: UInt64, through lastIndex: LogIndex, at now: Instant) {
         while let last = records.last, last.lastIndex > lastIndex { records.removeLast() }
         if records.last?.lastIndex == lastIndex { return }
@@ -35,7 +36,8 @@ struct EntryTimeline {
         }
     }
 
-    /// If the entries of one record are committed separately, all count as committed with the first.
+    /// Records that the entries up to `index` are committed. If the entries of one record are committed separately, all
+    /// count as committed with the first.
     mutating func committed(through index: LogIndex, at now: Instant) {
         var i = min(position(of: index), records.count - 1)
         while i >= 0, records[i].committed == nil {
@@ -44,15 +46,14 @@ struct EntryTimeline {
         }
     }
 
-    /// O(log n).
-    /// - Returns: nil for an entry that is not committed, or whose record has been dropped.
+    /// Returns the times of an entry's stages, or nil if it is not committed or its record was dropped. Takes O(log n).
     func stages(of index: LogIndex) -> (appended: Instant, synced: Instant?, committed: Instant)? {
         let i = position(of: index)
         guard i < records.count, i > 0 || records[0].lastIndex == index else { return nil }
         return records[i].committed.map { (records[i].appended, records[i].synced, $0) }
     }
 
-    /// Of the first record that ends at `index` or later.
+    /// Returns the position of the first record that ends at `index` or later.
     private func position(of index: LogIndex) -> Int {
         var low = 0
         var high = records.count

@@ -10,7 +10,7 @@ internal import Platform
 internal import RaftCore
 internal import SwiftProtobuf
 
-// What a member reports about itself.
+// These methods report the member's status, alarms, member list and metrics.
 extension Member {
     func answerStatus(to address: RequestToken) {
         var response = Etcdserverpb_StatusResponse()

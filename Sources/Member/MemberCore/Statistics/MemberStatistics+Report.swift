@@ -1,7 +1,7 @@
 package import Base
 
 extension MemberStatistics {
-    /// What a member tells the consoles of its cluster about itself. Format: docs/operating/console.md.
+    /// The status that a member reports to the web consoles of its cluster. The format is in docs/operating/console.md.
     package var report: JSON {
         let stored: [JSON.Member] = matches.map { .init("\($0.member)", .string("\($0.index.rawValue)")) }
         return .object([

@@ -19,23 +19,23 @@ public struct MemberStatistics: Sendable {
     public var clusterVersion = ""
     /// The version of the backend's schema, such as `3.7.0`; empty while unknown.
     public var storageVersion = ""
-    /// A downgrade to the minor version below is in progress.
+    /// Whether a downgrade to the previous minor version is in progress.
     public var isDowngrading = false
 
     // MARK: Consensus
 
-    /// Apply checksums of the last windows of the log, which must be equal on every member.
+    /// The apply checksums of the last intervals of the log, which must be equal on every member.
     public var effects: [ApplyChecksum.Window] = []
     /// The last entry up to which each other member was found to have the same checksums, ordered by ID.
     public var effectsAgreed: [(member: MemberID, through: LogIndex)] = []
-    /// The number of comparisons with another member's windows.
+    /// The number of times that apply checksums were compared with another member's.
     public var effectsComparisons: UInt64 = 0
     /// Members whose state diverged from this one's, ordered by ID.
     public var divergences: [Divergence] = []
     /// The number of divergences found since the start.
     public var divergencesFound: UInt64 = 0
     public var term = Term.zero
-    /// `.none` while no leader is known.
+    /// The ID of the leader, or `.none` while no leader is known.
     public var leader = MemberID.none
     /// For how long no leader has been known; nil while there is one, and if there has been none since the start.
     public var timeWithoutLeader: Duration?
@@ -45,90 +45,92 @@ public struct MemberStatistics: Sendable {
     public var matches: [(member: MemberID, index: LogIndex)] = []
     public var proposalsPending = 0
     public var proposalsFailed: UInt64 = 0
-    /// Requests that a limit has refused.
+    /// The number of requests that were refused because of a limit, by cause.
     public var refusals: [RefusalCause: UInt64] = [:]
-    /// How long changes have waited for the window, in seconds; those that did not wait are left out.
+    /// How long writes have waited for the write budget, in seconds. Writes that did not wait are left out.
     public var changeWaits: Histogram = Histogram(from: 0.001, doubling: 14)
     public var leaderChanges: UInt64 = 0
     public var readIndexesFailed: UInt64 = 0
     public var readIndexesSlow: UInt64 = 0
-    /// Reads with a staleness limit: answered at once, after a confirmation, and refused.
+    /// The numbers of reads with a staleness limit that were answered at once, answered after a read index, and
+    /// refused.
     public var boundedReadsAtOnce: UInt64 = 0
     public var boundedReadsAfterRound: UInt64 = 0
     public var boundedReadsRefused: UInt64 = 0
-    /// Heartbeats that were sent late because the leader was busy.
+    /// The number of heartbeats that were sent late because the leader was busy.
     public var heartbeatsFailed: UInt64 = 0
 
-    /// Learners that this member has promoted, and refused promotions by error text, in order of first occurrence.
+    /// The number of learners that this member has promoted. `refusedPromotions` counts the refusals by error text, in
+    /// order of first occurrence.
     public var learnerPromotions: UInt64 = 0
     public var refusedPromotions: [(reason: String, count: UInt64)] = []
     /// Whether a leader's snapshot is being installed.
     public var isInstallingSnapshot = false
-    /// A write waits for space on the disk.
+    /// Whether a write is waiting for space on the disk.
     public var isDiskFull = false
-    /// How long the current write of the log or of the backend has run, whichever is longer.
+    /// How long the current write to the WAL or to the backend has been running, whichever is longer.
     public var diskStall: Duration = .zero
-    /// Bytes of entries and changes that wait in memory for the disk.
+    /// The bytes of entries and changes that wait in memory for the disk.
     public var diskBacklogBytes = 0
     /// Whether clients are refused because the disk is stalled or full.
     public var refusesForDisk = false
     /// Whether entries have waited for a quorum for three election timeouts, although a leader is known.
     public var isCommitStalled = false
-    /// Leadership transfers begun because this member was slow.
+    /// The number of leadership transfers that this member began because it was slow.
     public var slowLeaderTransfers: UInt64 = 0
-    /// Those begun because another member has a higher priority.
+    /// The number of leadership transfers that this member began because another member has a higher priority.
     package var priorityTransfers: UInt64 = 0
-    /// `--leader-priority` and `--max-learners`.
+    /// The values of `--leader-priority` and `--max-learners`.
     package var leaderPriority: Int16 = 0
     package var learnerLimit: Int = 0
 
     // MARK: Network
 
-    /// Filled in by the owner of the transport.
+    /// The traffic to and from the peers. The owner of the transport fills it in, not the member.
     public var network = NetworkStatistics()
 
     // MARK: Store
 
     public var revision: Int64 = 1
-    /// −1 when the store was never compacted.
+    /// The revision of the last compaction, or −1 if the store was never compacted.
     public var compactRevision: Int64 = -1
     public var keys = 0
-    /// Sizes in bytes.
+    /// The size of the backend file, and the part of it that is in use, in bytes.
     public var databaseSize: Int64 = 0
     public var databaseSizeInUse: Int64 = 0
     /// The quota in force, in bytes; 0 when there is none.
     public var quota: Int64 = 0
     package var reserve: ReserveStatistics = ReserveStatistics()
-    /// At the backend's last commit.
+    /// The number of open readers of the backend file at its last commit.
     public var openReadTransactions = 0
     public var puts: UInt64 = 0
     public var deletes: UInt64 = 0
     public var ranges: UInt64 = 0
-    /// Transactions with more than one change.
+    /// The number of transactions that made more than one change.
     public var txns: UInt64 = 0
-    /// Bytes of all stored key-value pairs put so far.
+    /// The total bytes of the key-value pairs that have been put so far.
     public var putBytes: UInt64 = 0
     public var compactedKeys: UInt64 = 0
-    /// Seconds since 1970 of the last compaction; 0 when there was none since the start.
+    /// The time of the last compaction in seconds since 1970, or 0 if there has been none since the start.
     public var lastCompaction: Double = 0
-    /// Changes of users, roles and permissions.
+    /// The auth revision, which counts the changes to users, roles and permissions.
     public var authRevision: UInt64 = 0
     package var isAuthEnabled: Bool = false
     /// Whether authentication has been enabled at any time since the start.
     package var hasSeenAuthentication: Bool = false
-    /// Whether the settings name a password for root, and authentication is off all the same.
+    /// Whether authentication is off although the settings name a password for root.
     package var lacksAuthentication: Bool = false
     /// Whether root exists, and can log in only with a certificate.
     package var rootTakesNoPassword: Bool = false
-    /// Alarms that are raised, of any member, ordered by kind and member.
+    /// The raised alarms of all members, ordered by kind and member.
     public var alarms: [Alarm] = []
     public var slowApplies: UInt64 = 0
-    /// Why this member is in quarantine and serves no clients: its data are proven to differ from the others'. Nil if
-    /// it is not.
+    /// The reason why this member is in quarantine and serves no clients, such as data that are proven to differ from
+    /// the others'. It is nil outside quarantine.
     public var quarantine: String?
     /// Whether damage has been found in the backend file.
     package var isDamaged: Bool = false
-    /// Comparisons of the members' data that this member has started.
+    /// The number of comparisons of the members' data that this member has started.
     public var corruptionChecks: UInt64 = 0
 
     // MARK: Leases
@@ -142,14 +144,14 @@ public struct MemberStatistics: Sendable {
     public var walBytes: UInt64 = 0
     public var backendCommit = Histogram(from: 0.001, doubling: 14)
     public var snapshotSave = Histogram(from: 0.001, doubling: 14)
-    /// Syncing a snapshot file.
+    /// The durations of syncing a snapshot file, in seconds.
     public var snapshotSync = Histogram(from: 0.001, doubling: 14)
-    /// Seconds for each defragmentation.
+    /// The durations of defragmentations, in seconds.
     public var defragmentation = Histogram(from: 0.1, doubling: 13)
     public var hashKV = Histogram(from: 0.01, doubling: 15)
-    /// Milliseconds.
+    /// The durations of compactions, in milliseconds.
     public var compactionTotal = Histogram(from: 100, doubling: 14)
-    /// Applying one committed request, by its name (`Put`, `Txn`, …), in order of first use.
+    /// The durations of applying committed requests, by request name (`Put`, `Txn`, …), in order of first use.
     public var applies: [Labelled] = []
 
     public init() {}
@@ -174,10 +176,10 @@ public struct MemberStatistics: Sendable {
     public struct LeaseMetrics: Sendable {
         public var granted: UInt64 = 0
         public var revoked: UInt64 = 0
-        /// Renewals while this member was the leader.
+        /// The number of renewals while this member was the leader.
         public var renewed: UInt64 = 0
         public var expired: UInt64 = 0
-        /// Seconds.
+        /// The time to live of the granted leases, in seconds.
         public var grantedTTL = Histogram(from: 1, doubling: 24)
 
         public init() {}
@@ -186,7 +188,7 @@ public struct MemberStatistics: Sendable {
     /// One entry of the member list.
     public struct Member: Sendable, Equatable {
         public var id: MemberID
-        /// Empty until the member has published its attributes.
+        /// The member's name, which is empty until the member has published its attributes.
         public var name: String
         public var peerURLs: [String]
         public var clientURLs: [String]
@@ -217,7 +219,7 @@ public struct MemberStatistics: Sendable {
             public init(rawValue: Int32) { self.rawValue = rawValue }
             public static let noSpace = Kind(rawValue: 1)
             public static let corrupt = Kind(rawValue: 2)
-            /// As in etcd's API: `NOSPACE`, `CORRUPT`, or the number.
+            /// The alarm's name as in etcd's API: `NOSPACE`, `CORRUPT`, or the number of an unknown kind.
             public var name: String {
                 switch self {
                 case .noSpace: "NOSPACE"

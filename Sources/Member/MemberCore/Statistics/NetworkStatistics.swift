@@ -4,9 +4,9 @@ public import Base
 public struct NetworkStatistics: Sendable {
     /// The current peers, ordered by ID.
     public var peers: [Peer] = []
-    /// Snapshots from senders that are no peers or did not identify themselves.
+    /// The statistics of snapshots from senders that are not peers or did not identify themselves.
     public var unknownSenders = Peer(.none)
-    /// Syncing databases that other members have sent, in seconds.
+    /// The durations of syncing the databases that other members have sent, in seconds.
     public var databaseSyncs = Histogram(from: 0.001, doubling: 14)
 
     public init() {}
@@ -14,18 +14,18 @@ public struct NetworkStatistics: Sendable {
     /// Traffic to and from one peer.
     public struct Peer: Sendable {
         public var id: MemberID
-        /// Whether it can be reached; nil before the first success.
+        /// Whether the peer is reachable, or nil before the first successful contact.
         public var isActive: Bool?
         /// How often the peer became unreachable.
         public var disconnections: UInt64 = 0
-        /// Streams, posts and databases.
+        /// The bytes sent to the peer in streams, POST requests and database snapshots.
         public var sentBytes: UInt64 = 0
         public var receivedBytes: UInt64 = 0
-        /// Messages to the peer that were dropped or refused.
+        /// The number of messages to the peer that were dropped or refused.
         public var sendFailures: UInt64 = 0
-        /// Messages and snapshots from the peer that could not be decoded, or that this member refused.
+        /// The number of messages and snapshots from the peer that could not be decoded, or that this member refused.
         public var receiveFailures: UInt64 = 0
-        /// Of probes, in seconds.
+        /// The round-trip times of probes to the peer, in seconds.
         public var roundTrips = Histogram(from: 0.0001, doubling: 16)
         /// By how many seconds this member's clock is ahead of the peer's, according to the last successful probe.
         public var clockDifference: Double?
@@ -35,12 +35,12 @@ public struct NetworkStatistics: Sendable {
         public init(_ id: MemberID) { self.id = id }
     }
 
-    /// Database snapshots in one direction.
+    /// The statistics of the database snapshots that were sent to one peer, or received from it.
     public struct Snapshots: Sendable {
         public var underWay = 0
         public var succeeded: UInt64 = 0
         public var failed: UInt64 = 0
-        /// Of those that succeeded, in seconds.
+        /// The durations of the snapshot transfers that succeeded, in seconds.
         public var durations = Histogram(from: 0.1, doubling: 10)
 
         public init() {}
@@ -49,7 +49,8 @@ public struct NetworkStatistics: Sendable {
 
         public mutating func begin() { underWay += 1 }
 
-        /// - Parameter seconds: the duration; nil for a failed one.
+        /// Records the end of a snapshot transfer.
+        /// - Parameter seconds: The transfer's duration, or nil if it failed.
         public mutating func end(after seconds: Double?) {
             assert(underWay > 0, "a snapshot has ended that had not begun, or twice")
             underWay -= 1

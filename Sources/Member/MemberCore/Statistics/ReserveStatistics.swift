@@ -1,17 +1,17 @@
 internal import Base
 internal import MartletMVCC
 
-/// What `--quota-policy=reserve` sees and does at one member.
+/// The statistics of `--quota-policy=reserve` at one member.
 package struct ReserveStatistics: Sendable {
     package struct Prefix: Sendable {
-        /// Printable ASCII.
+        /// The prefix as printable ASCII, for logs and metric labels.
         package var name: String
-        /// Of its keys and values, with their history.
+        /// The bytes of the keys and values under the prefix, including their history.
         package var bytes: Int
-        /// What its keys begin with; empty if they have nothing in common.
+        /// The raw bytes with which the prefix's keys begin. It is empty if they have nothing in common.
         package var key: [UInt8]
 
-        /// Nil without a complete ledger.
+        /// Describes the prefix that is filling the store, or returns nil if there is no complete ledger.
         init?(filling ledger: SpaceLedger?) {
             guard let ledger, ledger.isComplete else { return nil }
             let filling: (prefix: [UInt8]?, bytes: Int) = ledger.filling
@@ -21,14 +21,14 @@ package struct ReserveStatistics: Sendable {
         }
     }
 
-    /// 0 without a reserve.
+    /// The size of the reserve in bytes, or 0 without a reserve.
     package var size: Int64 = 0
-    /// See `SpaceLedger.filling`. Nil unless the store is nearly full.
+    /// The prefix that is filling the store, or nil unless the store is nearly full; see `SpaceLedger.filling`.
     package var filling: Prefix?
     package var refusals: UInt64 = 0
     package var compactions: UInt64 = 0
 
-    /// A prefix for logs, labels and pages. Other bytes than those of a plain path are written as in a URL.
+    /// Formats a prefix for logs, labels and pages. Bytes that do not occur in a plain path are percent-encoded.
     static func text(_ prefix: [UInt8]) -> String {
         if prefix.isEmpty { return "(no prefix)" }
         return prefix.map { byte in

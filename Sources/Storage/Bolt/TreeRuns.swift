@@ -135,7 +135,7 @@ extension Tree {
             leaf.count == 0 || run.key(first).compare(leaf.key(leaf.count - 1)) > 0,
             "appended keys are above all keys of the last leaf")
         let last = run.items.count
-        var end = pageEnd(from: first, count: last, size: leaf.size, isEmpty: leaf.count == 0) { run.size($0) }
+        var end = pageEnd(from: first, count: last, size: leaf.size) { run.size($0) }
         for index in first..<end { try run.withValue(index) { leaf.append(run.key(index), $0) } }
         guard end < last else { return }
 
@@ -152,7 +152,7 @@ extension Tree {
         let number: Int = pages.keep(run.source)
         while true {
             let start = end
-            end = pageEnd(from: start, count: last, size: Layout.pageHeader, isEmpty: true) { run.size($0) }
+            end = pageEnd(from: start, count: last, size: Layout.pageHeader) { run.size($0) }
             assert(end > start, "a page without items would be appended for ever")
             guard end < last else {
                 let leaf = Leaf()
@@ -164,28 +164,6 @@ extension Tree {
             branch.append(run.key(start), .page(try pages.allocate(pagesNeeded(size), run: number, items: start..<end)))
         }
     }
-
-    /// Returns the index of the first item from `start` on that does not fit into a page that already holds `size`
-    /// bytes. An empty page gets at least one item. Two large items share overflow pages if that saves a page.
-    @inline(__always)
-    func pageEnd(from start: Int, count: Int, size: Int, isEmpty: Bool, _ itemSize: (Int) -> Int) -> Int {
-        let capacity = pages.usablePageBytes
-        var size = size
-        var end = start
-        while end < count, size &+ itemSize(end) <= capacity {
-            size &+= itemSize(end)
-            end &+= 1
-        }
-        guard end == start, isEmpty, start < count else { return end }
-        let one = Layout.pageHeader + itemSize(start)
-        guard start + 1 < count else { return start + 1 }
-        let other = Layout.pageHeader + itemSize(start + 1)
-        let both = one + itemSize(start + 1)
-        return pagesNeeded(both) < pagesNeeded(one) + pagesNeeded(other) ? start + 2 : start + 1
-    }
-
-    /// Returns the number of pages needed for `size` bytes plus the checksum.
-    func pagesNeeded(_ size: Int) -> Int { pages.pagesNeeded(size) }
 }
 
 extension PageWriter {

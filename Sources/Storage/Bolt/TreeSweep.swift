@@ -125,17 +125,29 @@ extension Tree {
 
     /// Joins up to eight leaves from `index` on into one node if that saves a quarter of their pages.
     private func joinLeaves(_ branch: inout BranchView, at index: Int, _ step: inout VacuumStep) throws(BoltError) {
-        var count = 0
+        var leaves: [LeafView] = []
+        var used = 0
         var bytes = 0
-        while count < Tree.joinedLeaves, index + count < branch.count,
-            let size = try leafSize(try branch.child(index + count))
+        while leaves.count < Tree.joinedLeaves, index + leaves.count < branch.count,
+            let (leaf, size) = try joinable(try branch.child(index + leaves.count))
         {
+            leaves.append(leaf)
+            used += pagesNeeded(size)
             bytes += size
-            count += 1
         }
-        let capacity = pages.usablePageBytes - Layout.pageHeader
-        let needed = max(1, (bytes + capacity * 9 / 10 - 1) / (capacity * 9 / 10))
-        guard count > 1, needed * 4 <= count * 3 else { return }
+        let count = leaves.count
+        // The bytes rule out most joins without a look at the items.
+        guard count > 1, bytes * 4 <= used * pages.usablePageBytes * 3 else { return }
+        var sizes: [Int] = []
+        for leaf in leaves {
+            for position in 0..<leaf.count {
+                let item = try leaf.item(position)
+                sizes.append(Layout.element + item.key.count + item.value.count)
+            }
+        }
+        // An estimate would not do: a join that saves nothing is repeated by every pass, and causes the next one.
+        let needed = max(1, pagesNeeded(forItems: sizes))
+        guard needed * 4 <= used * 3 else { return }
         let branch = try branch.makeNode(in: self)
         let joined = try node(branch.items[index].child)
         guard case .leaf(let left) = joined else { return }
@@ -150,19 +162,18 @@ extension Tree {
         step.pagesMoved += needed
     }
 
-    /// Returns the size of a leaf's items in bytes. Returns nil for a branch, and for a leaf with overflow pages, which
-    /// is never half empty.
-    private func leafSize(_ child: Child) throws(BoltError) -> Int? {
+    /// Returns a leaf with its size in bytes. Returns nil for a branch, and for a leaf too large to share its pages.
+    private func joinable(_ child: Child) throws(BoltError) -> (leaf: LeafView, size: Int)? {
         switch child {
         case .branch: return nil
-        case .leaf(let leaf): return leaf.size <= pages.usablePageBytes ? leaf.size - Layout.pageHeader : nil
+        case .leaf(let leaf): return pagesNeeded(leaf.size) <= Tree.maxSharedPages ? (LeafView(leaf), leaf.size) : nil
         case .page(let id):
             let page = try pages.page(id)
-            guard page.isLeaf, page.overflow == 0 else { return nil }
-            guard page.count > 0 else { return 0 }
+            guard page.isLeaf, page.overflow < Tree.maxSharedPages else { return nil }
+            guard page.count > 0 else { return (LeafView(page), Layout.pageHeader) }
             // Keys and values are contiguous, so they end with those of the last element.
             let last = try page.leafElement(page.count - 1)
-            return last.keyStart + last.keyCount + last.valueCount - Layout.pageHeader
+            return (LeafView(page), last.keyStart + last.keyCount + last.valueCount)
         }
     }
 }

@@ -38,25 +38,6 @@ extension Tree {
         precondition(rest == 0, "the leaf's size is not that of its items")
     }
 
-    /// Returns the index at which the next page of a split node ends. The tree's last node fills each page completely.
-    /// Any other node spreads its remaining `rest` bytes evenly over its pages.
-    @inline(__always)
-    private func cut(from start: Int, count: Int, rest: Int, isLast: Bool, _ itemSize: (Int) -> Int) -> Int {
-        let capacity = pages.usablePageBytes - Layout.pageHeader
-        if rest <= capacity { return count }
-        let full = pageEnd(from: start, count: count, size: Layout.pageHeader, isEmpty: true, itemSize)
-        if isLast { return full }
-        let share = rest / ((rest + capacity - 1) / capacity)
-        var end = start
-        var size = 0
-        while end < full, end == start || size < share {
-            size += itemSize(end)
-            end += 1
-        }
-        assert(end > start, "an empty page would be written for ever")
-        return end
-    }
-
     /// Writes all nodes below a branch, then the branch, and appends its pages to `parent`.
     private func write(_ branch: Branch, isLast: Bool, into parent: Branch) throws(BoltError) {
         let written = Branch()

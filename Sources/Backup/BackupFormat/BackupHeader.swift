@@ -97,7 +97,8 @@ package struct BackupHeader: Equatable, Sendable {
         ]
         let later = [
             position.usersCheck.rawValue, position.predecessor, position.usersChecksum.rawValue,
-            position.isJudged ? 1 : 0, UInt64(position.rivals.lowerBound), UInt64(position.rivals.upperBound),
+            position.isLineageChecked ? 1 : 0, UInt64(position.conflicts.lowerBound),
+            UInt64(position.conflicts.upperBound),
         ]
         for (field, number) in zip(1..., numbers + position.origin.fields + later) where number != 0 {
             Wire.appendVarintField(field, number, to: &fields)
@@ -170,10 +171,10 @@ package struct BackupHeader: Equatable, Sendable {
         position.origin = BackupOrigin(history: later[2], revision: later[3], raftIndex: try message.unsigned(25))
         position.usersCheck = UsersCheck(rawValue: try message.unsigned(26)) ?? .unsupported
         position.predecessor = try message.unsigned(27)
-        position.isJudged = try message.bool(29)
+        position.isLineageChecked = try message.bool(29)
         position.usersChecksum = UsersChecksum(rawValue: try message.unsigned(28))
-        let rivals = try (30...31).map { Int64(clamping: try message.unsigned($0)) }
-        position.rivals = rivals[0]...max(rivals[0], rivals[1])
+        let conflicts = try (30...31).map { Int64(clamping: try message.unsigned($0)) }
+        position.conflicts = conflicts[0]...max(conflicts[0], conflicts[1])
         let checksums: [UInt8] = try message.byteString(11)
         guard let kind = BackupName.Kind(rawValue: try message.unsigned(1)), checksums.count % 4 == 0,
             (0..<timeLimit).contains(position.time), (0..<timeLimit).contains(position.runTime),

@@ -97,13 +97,13 @@ package struct BackupPosition: Equatable, Sendable {
     package var origin: BackupOrigin = BackupOrigin()
     /// Whether the backup has compared a snapshot with the earlier histories (the lineage check), and has recorded the
     /// result in `origin`. Martlet 0.4.0 made no such check.
-    package var isJudged: Bool = false
+    package var isLineageChecked: Bool = false
     /// The `fingerprint` of the forked timeline that this timeline replaces, or 0. Martlet 0.4.0 also recorded a former
     /// host's history here.
     package var predecessor: UInt64 = 0
     /// Identifies the other histories that the backup has found in conflict with its own, by the range of the times at
     /// which they last reached their cluster. It is 0...0 if there are none.
-    package var rivals: ClosedRange<Int64> = 0...0
+    package var conflicts: ClosedRange<Int64> = 0...0
     /// The start of the backup's last disconnection from the cluster. The writes up to `outageRevision` were made at
     /// unknown times after `outageTime`.
     package var outageTime: Int64 = 0

@@ -24,7 +24,7 @@ package protocol FileStore: Sendable {
 package protocol StoreFailure: Error {
     /// Whether the store has rejected the request for a reason that a retry does not fix, such as a wrong key or
     /// bucket.
-    var isLasting: Bool { get }
+    var isPermanent: Bool { get }
 }
 
 /// A store to restore from, with the keys that decrypt its files.
@@ -47,10 +47,10 @@ package struct BackupLocation: Sendable {
     /// Lists the store, and returns its timelines, sorted by history and last revision.
     /// - Parameter matters: tells for a merged file whether the small change files that end within it must be checked
     ///   for a fork, even if they are old.
-    package func lines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [BackupLine] {
-        func link(_ paths: [String]) throws -> [BackupLine] {
+    package func timelines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [Timeline] {
+        func link(_ paths: [String]) throws -> [Timeline] {
             var counts: [Int64: Int] = [:]
-            return try BackupLine.all(paths, at: self) { merged, last in
+            return try Timeline.all(paths, at: self) { merged, last in
                 counts[merged.start, default: 0] += 1
                 guard counts[merged.start, default: 0] <= Self.checkedPartialCopies || matters(merged.chain[0]) else {
                     return true
@@ -61,12 +61,12 @@ package struct BackupLocation: Sendable {
         let paths = try store.list()
         let lines = try link(paths)
         let mayHaveGap = Set(lines.map(\.start)).count < lines.count || lines.last?.isLinked == false
-        return mayHaveGap ? try BackupLine.joining(link(secondListing(after: paths, lines))) : lines
+        return mayHaveGap ? try Timeline.joining(link(secondListing(after: paths, lines))) : lines
     }
 
     /// Lists the store again, ignoring files beyond the revisions of the first listing. Listings are not atomic, so a
     /// gap in the first one may be a file that was just being added.
-    private func secondListing(after listed: [String], _ lines: [BackupLine]) throws -> [String] {
+    private func secondListing(after listed: [String], _ lines: [Timeline]) throws -> [String] {
         let known: Set<String> = Set(listed)
         let ends: [Int64: Int64] = Dictionary(lines.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)
         return try store.list().filter { path in

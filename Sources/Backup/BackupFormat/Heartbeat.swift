@@ -53,7 +53,7 @@ package struct Heartbeat: Sendable {
         position.origin = BackupOrigin(history: signed[11], revision: signed[12], raftIndex: fields[13])
         base = fields.dropFirst(14).first ?? 0
         position.usersChecksum = UsersChecksum(rawValue: fields.dropFirst(15).first ?? 0)
-        if fields.count > 17 { position.rivals = signed[16]...max(signed[16], signed[17]) }
+        if fields.count > 17 { position.conflicts = signed[16]...max(signed[16], signed[17]) }
         guard self.path == path else { return nil }
     }
 
@@ -63,8 +63,8 @@ package struct Heartbeat: Sendable {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
         fields += [UInt64(position.checksums.last ?? 0), position.users.ordinal] + position.origin.fields
-        let rivals = [UInt64(position.rivals.lowerBound), UInt64(position.rivals.upperBound)]
-        fields += ([base, position.usersChecksum.rawValue] + rivals).reversed().drop { $0 == 0 }.reversed()
+        let conflicts = [UInt64(position.conflicts.lowerBound), UInt64(position.conflicts.upperBound)]
+        fields += ([base, position.usersChecksum.rawValue] + conflicts).reversed().drop { $0 == 0 }.reversed()
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 

@@ -67,7 +67,7 @@ struct BackupSource: Sendable {
             Etcdserverpb_RangeRequest.with {
                 $0.key = Data([0])
                 $0.countOnly = true
-            }, as: .repeatable)
+            }, as: .retryable)
         let status: Etcdserverpb_StatusResponse = try await client.call(
             "Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
         return ClusterHead(
@@ -84,7 +84,7 @@ struct BackupSource: Sendable {
         let client = limit.map(client.withTimeout) ?? client
         do {
             let status: Etcdserverpb_AuthStatusResponse = try await client.call(
-                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
+                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .retryable)
             return UsersVersion(revision: status.authRevision, isEnabled: status.enabled)
         } catch let error as ClientError where error.answer == .anyUnknownMethod {
             return try await (client.users() + client.roles()).isEmpty ? UsersVersion() : nil
@@ -103,7 +103,7 @@ struct BackupSource: Sendable {
             $0.createRequest.startRevision = revision
             $0.createRequest.fragment = inFragments
         }
-        try await client.call("Watch/Watch", request, as: .repeatable, receive: receive)
+        try await client.call("Watch/Watch", request, as: .retryable, receive: receive)
     }
 
     func snapshot(receive: @escaping @Sendable ([UInt8]) async throws -> Void) async throws {
@@ -127,7 +127,7 @@ struct BackupSource: Sendable {
                         group.addTask {
                             let response: Etcdserverpb_LeaseTimeToLiveResponse = try await asked.call(
                                 "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease },
-                                as: .repeatable)
+                                as: .retryable)
                             return (lease, response.grantedTtl)
                         }
                     } else if let answer = try await group.next() {

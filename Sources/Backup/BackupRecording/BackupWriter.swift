@@ -84,10 +84,10 @@ package final class BackupWriter: Sendable {
     }
 
     /// Returns the newest timeline's recent files from a cache, without listing the directory. See `RecentFiles`.
-    package func recentLines() throws -> [BackupLine] {
+    package func recentLines() throws -> [Timeline] {
         try recent.withLock { recent in
             if recent == nil { recent = RecentFiles(try location.store.list()) }
-            return recent?.lines(at: location) ?? []
+            return recent?.timelines(at: location) ?? []
         }
     }
 
@@ -103,7 +103,7 @@ package final class BackupWriter: Sendable {
     /// format.
     /// - Throws: `BackupDamage` if that history's last file is damaged or lost.
     package func end() throws -> End? {
-        guard let line = try location.lines().last, line.isLinked, let last = line.chain.last else { return nil }
+        guard let line = try location.timelines().last, line.isLinked, let last = line.chain.last else { return nil }
         guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
         let snapshot: BackupHeader? = line.snapshots.last.flatMap {
             guard line.reach(from: $0.revision) == line.lastRevision, line.marksWithoutSnapshot(after: $0).isEmpty
@@ -125,7 +125,7 @@ package final class BackupWriter: Sendable {
 
     /// Returns the highest run time in the newest files. See `BackupPosition.runTime`.
     package func runTime() throws -> Int64 {
-        try location.lines().flatMap { line in
+        try location.timelines().flatMap { line in
             [line.snapshots.last, line.chain.last].compactMap { name in
                 name.flatMap { try? line.open($0) }?.header.position.runTime
             }
@@ -135,7 +135,7 @@ package final class BackupWriter: Sendable {
     /// Checks by their names that a snapshot, and the change files from there to `end`, still exist.
     /// - Throws: `BackupDamage`.
     package func check(_ snapshot: BackupHeader, upTo end: BackupPosition) throws {
-        let (line, base): (BackupLine, BackupName) = try find(snapshot)
+        let (line, base): (Timeline, BackupName) = try find(snapshot)
         _ = try line.open(base)
         let reach: Int64 = line.reach(from: base.revision)
         // The file that ended at `end` may since have been merged into one that ends later.
@@ -147,15 +147,15 @@ package final class BackupWriter: Sendable {
     /// - Parameter interrupt: called often; it throws to stop the work.
     /// - Returns: the restored revision.
     /// - Throws: `BackupDamage` if a file is missing or damaged; `RestoreRefusal` if a restore needs `--history`.
-    package func rehearse(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
+    package func trialRestore(from snapshot: BackupHeader, interrupt: @escaping () throws -> Void) throws -> Int64 {
         defer { discard(.received) }
-        let (line, base): (BackupLine, BackupName) = try find(snapshot)
+        let (line, base): (Timeline, BackupName) = try find(snapshot)
         var restore: BackupRestore = BackupRestore(location)
         restore.interrupt = interrupt
-        return try restore.rehearse(base, of: line, at: prepare(.received))
+        return try restore.trialRestore(base, of: line, at: prepare(.received))
     }
 
-    private func find(_ snapshot: BackupHeader) throws -> (BackupLine, BackupName) {
+    private func find(_ snapshot: BackupHeader) throws -> (Timeline, BackupName) {
         _ = try prepare(.received)
         if let line = try recentLines().last {
             let needed: [BackupName] = snapshot.name.map { [$0] + line.needed(from: $0) } ?? []
@@ -172,7 +172,7 @@ package final class BackupWriter: Sendable {
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
         let taken: [Int64] =
-            try disk.list(directory).compactMap(BackupName.history(of:)) + location.lines().map(\.lastContact)
+            try disk.list(directory).compactMap(BackupName.history(of:)) + location.timelines().map(\.lastContact)
         return taken.reduce(time) { max($0, $1 + 1) }
     }
 

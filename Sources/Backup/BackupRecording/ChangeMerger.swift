@@ -19,9 +19,9 @@ package struct ChangeMerger: Sendable {
     ///   - interrupt: called often; it throws to stop the work.
     /// - Returns: the files that were found damaged. Their minutes stay unmerged.
     package mutating func merge(
-        _ known: [BackupLine]? = nil, in writer: BackupWriter, runTime: Int64, interrupt: () throws -> Void = {}
+        _ known: [Timeline]? = nil, in writer: BackupWriter, runTime: Int64, interrupt: () throws -> Void = {}
     ) throws -> [BackupDamage] {
-        let lines: [BackupLine] = try known ?? writer.location.lines()
+        let lines: [Timeline] = try known ?? writer.location.timelines()
         var damaged: [BackupDamage] = try lines.flatMap { try removeParts(in: $0, writer, interrupt) }
         for line in lines where line.isLinked {
             for group in try minutes(of: line, before: runTime / Self.span, interrupt) {
@@ -36,7 +36,7 @@ package struct ChangeMerger: Sendable {
 
     /// Removes the small change files that have been merged. If a merged file is damaged and all its parts still exist,
     /// the merged file is removed instead.
-    private func removeParts(in line: BackupLine, _ writer: BackupWriter, _ interrupt: () throws -> Void) throws
+    private func removeParts(in line: Timeline, _ writer: BackupWriter, _ interrupt: () throws -> Void) throws
         -> [BackupDamage]
     {
         var damaged: [BackupDamage] = []
@@ -56,7 +56,7 @@ package struct ChangeMerger: Sendable {
     }
 
     /// Returns the headers of consecutive change files, grouped by their minute of run time.
-    private func minutes(of line: BackupLine, before end: Int64, _ interrupt: () throws -> Void) throws
+    private func minutes(of line: Timeline, before end: Int64, _ interrupt: () throws -> Void) throws
         -> [[BackupHeader]]
     {
         var groups: [[BackupHeader]] = []
@@ -86,7 +86,7 @@ package struct ChangeMerger: Sendable {
     }
 
     private func merge(
-        _ group: [BackupHeader], of line: BackupLine, _ writer: BackupWriter, _ interrupt: () throws -> Void
+        _ group: [BackupHeader], of line: Timeline, _ writer: BackupWriter, _ interrupt: () throws -> Void
     ) throws {
         guard group.count > 1, var merged = group.last else { return }
         merged.firstRevision = group[0].firstRevision

@@ -98,9 +98,9 @@ actor ChangeRecorder {
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
     /// The files that the remote store must have to restore the same newest state as the local directory.
-    var reach: CopyState.Reach? {
+    var reach: CopyState.RestorableState? {
         guard let history, let snapshot = newest?.name ?? sufficient else { return nil }
-        return CopyState.Reach(
+        return CopyState.RestorableState(
             history: history, revision: durable.revision, snapshot: snapshot,
             marks: snapshot == sufficient ? usersMark : [])
     }
@@ -206,7 +206,7 @@ actor ChangeRecorder {
         guard stream.isProven else { return }
         recording?.observe(raftIndex: head.raftIndex)
         if let fork = copy?.predecessor, fork.history == history { recording?.record(predecessor: fork.fingerprint) }
-        if let rivals = copy?.rivalContacts { recording?.record(rivals: rivals) }
+        if let conflicts = copy?.conflictingContacts { recording?.record(conflicts: conflicts) }
         if let usersMissedAt, usersMissedAt < instant { missUsers(isClusterUp: true) }
         let asked = max(0, clock.read().time - Int64((.now - instant) / .milliseconds(1)) - 2)
         probed = probed ?? (head.revision, asked, status.figures.remote?.newestForeign ?? 0)
@@ -237,7 +237,9 @@ actor ChangeRecorder {
         }
     }
 
-    func recordLineage(of snapshot: BackupPosition) { recording?.record(snapshot.origin, isJudged: snapshot.isJudged) }
+    func recordLineage(of snapshot: BackupPosition) {
+        recording?.record(snapshot.origin, isLineageChecked: snapshot.isLineageChecked)
+    }
 
     func published(_ header: BackupHeader) {
         if snapshot?.position.users != header.position.users {
@@ -265,7 +267,8 @@ actor ChangeRecorder {
         let cause: DiskError? = if case BoltError.disk(let cause) = error { cause } else { error as? DiskError }
         guard !hasBegun, let cause else { return }
         // Expiry may still free space if the directory has older snapshots.
-        if cause.reason == .noSpace, (try? writer.location.lines())?.contains(where: { !$0.snapshots.isEmpty }) == true
+        if cause.reason == .noSpace,
+            (try? writer.location.timelines())?.contains(where: { !$0.snapshots.isEmpty }) == true
         {
             return
         }

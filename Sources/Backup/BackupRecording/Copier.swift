@@ -37,12 +37,12 @@ package final class Copier: Sendable {
 
     private let directory: String
     private let destination: BackupDestination
-    private let uploadRecords: ReceiptFile
+    private let uploadRecords: UploadRecordFile
     private let guarded: Mutex<CopyState>
     private let sending: Mutex<Set<String>> = Mutex([])
     /// The time at which the upload, check or removal of each path last failed.
     private let failures: Mutex<[String: ContinuousClock.Instant]> = Mutex([:])
-    private let onReach: @Sendable (CopyState.Reach?) -> Void
+    private let onReach: @Sendable (CopyState.RestorableState?) -> Void
     private let warn: @Sendable (String) -> Void
     let firstUpload: FirstUpload
 
@@ -55,26 +55,26 @@ package final class Copier: Sendable {
     ///   - warn: gets the reason why a file is not uploaded.
     package init(
         of directory: String, to destination: BackupDestination, state: CopyState? = nil,
-        onReach: @escaping @Sendable (CopyState.Reach?) -> Void = { _ in },
+        onReach: @escaping @Sendable (CopyState.RestorableState?) -> Void = { _ in },
         warn: @escaping @Sendable (String) -> Void = { _ in }
     ) throws {
         self.warn = warn
-        let file: ReceiptFile = ReceiptFile(in: directory)
+        let file: UploadRecordFile = UploadRecordFile(in: directory)
         self.directory = directory
         self.destination = destination
         self.onReach = onReach
         uploadRecords = file
         let isEncrypted: Bool = !destination.recipients.isEmpty
         let known: CopyState =
-            try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, receipts: file.read())
+            try state ?? CopyState(of: destination.store, isEncrypted: isEncrypted, uploadRecords: file.read())
         guarded = Mutex(known)
-        let hasSentSnapshot: Bool = known.receipts.contains { $1.sent != nil && Self.isSnapshot($0) }
+        let hasSentSnapshot: Bool = known.uploadRecords.contains { $1.sent != nil && Self.isSnapshot($0) }
         firstUpload = FirstUpload(from: directory, to: destination.store.name, hasSentSnapshot: hasSentSnapshot)
     }
 
     private static func isSnapshot(_ object: String) -> Bool { BackupName.file(of: object)?.kind == .snapshot }
 
-    package func localLines() throws -> [BackupLine] { try BackupLocation(directory: directory).lines() }
+    package func localTimelines() throws -> [Timeline] { try BackupLocation(directory: directory).timelines() }
 
     /// Lists the store, and returns the uploaded objects that are missing or have a wrong size.
     package func list() throws -> [String] {
@@ -86,15 +86,15 @@ package final class Copier: Sendable {
         return guarded.withLock { state in
             let faulty: [String] = state.listed(sizes, local: local)
             // The error is ignored, because a full local disk must not stop the uploads.
-            try? uploadRecords.replace(by: state.receipts)
+            try? uploadRecords.replace(by: state.uploadRecords)
             return faulty
         }
     }
 
     /// Works out what the remote store can restore of the newest history, and reports that to `onReach`.
-    package func survey(_ local: [BackupLine]) {
+    package func updateRestorableState(_ local: [Timeline]) {
         guarded.withLock { state in
-            state.survey(newest: local.last?.start)
+            state.updateRestorableState(newest: local.last?.start)
             // A store that can restore already has a snapshot, as when the same store is used under a new name.
             if state.reach != nil { firstUpload.succeeded() }
             onReach(state.reach)
@@ -105,12 +105,12 @@ package final class Copier: Sendable {
     /// store that rejects one object does not block all others; `sendBacklog` retries that object.
     /// - Parameter isGone: gets a file that the local directory no longer has.
     /// - Returns: whether there were files to upload.
-    @discardableResult package func sendContinuation(_ local: [BackupLine], isGone: (String) -> Void = { _ in }) throws
+    @discardableResult package func sendContinuation(_ local: [Timeline], isGone: (String) -> Void = { _ in }) throws
         -> Bool
     {
-        survey(local)
+        updateRestorableState(local)
         let paths: [String] = guarded.withLock { $0.continuation(of: local) }
-        defer { if !paths.isEmpty { survey(local) } }
+        defer { if !paths.isEmpty { updateRestorableState(local) } }
         for (index, path) in paths.prefix(Self.batchLimit).enumerated() {
             guard try LinuxDisk().exists("\(directory)/\(path)") else {
                 isGone(path)
@@ -150,16 +150,16 @@ package final class Copier: Sendable {
     }
 
     /// Uploads the newest snapshot, once the store has the change files up to its mark file.
-    package func sendSnapshot(_ local: [BackupLine]) throws {
+    package func sendSnapshot(_ local: [Timeline]) throws {
         guard let snapshot = guarded.withLock({ $0.unsentSnapshot(of: local) }) else { return }
         let coming: Set<String> = Set(guarded.withLock { $0.continuation(of: local) })
         guard coming.isDisjoint(with: snapshot.after) else { return }
         try send(snapshot)
-        survey(local)
+        updateRestorableState(local)
     }
 
-    package func sendBacklog(_ local: [BackupLine]) throws {
-        survey(local)
+    package func sendBacklog(_ local: [Timeline]) throws {
+        updateRestorableState(local)
         let files: [CopyState.Unsent] = state.backlog(of: local)
         let byPath: [String: CopyState.Unsent] = Dictionary(files.map { ($0.path, $0) }) { $1 }
         try each(files.map(\.path)) { try byPath[$0].map(send) }
@@ -167,17 +167,17 @@ package final class Copier: Sendable {
 
     /// Removes the expired, thinned and merged objects from the remote store.
     /// - Parameter local: all timelines of the local directory.
-    package func removeNeedless(before base: Retention.Base?, _ local: [BackupLine]) throws {
+    package func removeNeedless(before base: Retention.Base?, _ local: [Timeline]) throws {
         try remove(state.needless(before: base, local: local))
     }
 
-    package func removeParts(_ local: [BackupLine]) throws {
+    package func removeParts(_ local: [Timeline]) throws {
         try remove(guarded.withLock { $0.repeatedParts(local: local) })
     }
 
     /// Removes whole histories from the remote store. Their heartbeats are removed last, since an encrypted history can
     /// be compared with others only by its heartbeats.
-    package func remove(_ expired: [BackupLine]) throws {
+    package func remove(_ expired: [Timeline]) throws {
         try remove(expired.flatMap(\.allPaths))
         try remove(expired.flatMap(\.heartbeats).map(\.path))
     }
@@ -265,7 +265,7 @@ package final class Copier: Sendable {
     /// Whether an unencrypted object differs from its local file. This is checked only if no upload record has the
     /// object's checksum.
     private func differsFromFile(_ object: String, checksum: UInt32) throws -> Bool {
-        guard guarded.withLock({ $0.suffix.isEmpty && $0.receipts[object]?.sent == nil }),
+        guard guarded.withLock({ $0.suffix.isEmpty && $0.uploadRecords[object]?.sent == nil }),
             let file = try? FileSource("\(directory)/\(object)")
         else { return false }
         let own: SummedSource = SummedSource(file)
@@ -275,7 +275,7 @@ package final class Copier: Sendable {
 
     /// Downloads some objects, and compares them with the checksums from their uploads.
     /// - Returns: the objects that differ, or nil while the store cannot restore the newest history.
-    package func readBack(_ local: [BackupLine]) throws -> [String]? {
+    package func readBack(_ local: [Timeline]) throws -> [String]? {
         let history: Int64? = local.last?.start
         guard let objects = guarded.withLock({ $0.beginRound(newest: history) }) else { return nil }
         var faulty: [String] = []
@@ -298,7 +298,7 @@ package final class Copier: Sendable {
     private func change(_ object: String, _ body: (inout CopyState) -> Void) {
         guarded.withLock { state in
             body(&state)
-            if let receipt = state.receipts[object] { try? uploadRecords.append(receipt, for: object) }
+            if let record = state.uploadRecords[object] { try? uploadRecords.append(record, for: object) }
         }
     }
 }

@@ -6,19 +6,21 @@ extension CopyState {
     /// Returns the expired, thinned and merged objects, in the order in which to remove them. It reads local mark
     /// files.
     /// - Parameter local: all timelines of the local directory.
-    package func needless(before base: Retention.Base?, local: [BackupLine]) -> [String] {
+    package func needless(before base: Retention.Base?, local: [Timeline]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        // A clone of the backup host inherits the original's upload records (`receipts`). If the store has a heartbeat
-        // that we did not upload, another backup still uses that history, so none of its objects are removed, unless it
-        // is our current history.
-        let beats = (objects ?? [:]).keys.filter { receipts[$0] == nil }.compactMap { Heartbeat(path: $0)?.history }
+        // A clone of the backup host inherits the original's upload records (`uploadRecords`). If the store has a
+        // heartbeat that we did not upload, another backup still uses that history, so none of its objects are removed,
+        // unless it is our current history.
+        let beats = (objects ?? [:]).keys.filter { uploadRecords[$0] == nil }.compactMap {
+            Heartbeat(path: $0)?.history
+        }
         let shared = Set(beats).subtracting(local.suffix(1).map(\.start))
         let sent = (objects ?? [:]).keys.filter {
-            receipts[$0] != nil && !shared.contains(BackupName.history(of: $0) ?? 0)
+            uploadRecords[$0] != nil && !shared.contains(BackupName.history(of: $0) ?? 0)
         }
         let gone: [String] = sent.filter { !kept.contains($0) }.sorted()
         if gone.allSatisfy({ Heartbeat(path: $0) != nil }) { return [] }
-        let own: [BackupLine] = BackupLine.all(sent, at: location)
+        let own: [Timeline] = Timeline.all(sent, at: location)
         let accepted: Retention.Base? = base.flatMap { stored(upTo: $0, among: own) }
         var paths: [String] = accepted?.expired(among: own) ?? []
         paths += gone.filter { isThinned($0, local) } + gone.filter { isRepeated($0, local) }
@@ -27,7 +29,7 @@ extension CopyState {
     }
 
     /// Returns the recent change files in the store whose revisions are also in an uploaded merged file.
-    package func repeatedParts(local: [BackupLine]) -> [String] {
+    package func repeatedParts(local: [Timeline]) -> [String] {
         let parts: [String] = recent.filter { $0.value.kind == .changes && isRepeated($0.key, local) }.keys.sorted()
         if parts.isEmpty { return [] }
         let kept: Set<String> = Set(forks.flatMap { $0.chain.flatMap($0.storedPaths) })
@@ -36,7 +38,7 @@ extension CopyState {
 
     /// Returns the newest intact snapshot in the store that is not newer than `base`. Expiry cannot wait for `base`
     /// itself, because a full store may never receive it.
-    private func stored(upTo base: Retention.Base, among own: [BackupLine]) -> Retention.Base? {
+    private func stored(upTo base: Retention.Base, among own: [Timeline]) -> Retention.Base? {
         var found: Retention.Base?
         for line in own where line.start <= base.history {
             for snapshot in line.snapshots where line.storedPaths(of: snapshot).contains(where: has) {
@@ -52,7 +54,7 @@ extension CopyState {
         return found
     }
 
-    private func isRepeated(_ object: String, _ local: [BackupLine]) -> Bool {
+    private func isRepeated(_ object: String, _ local: [Timeline]) -> Bool {
         guard let (history, part) = BackupName.parse(path: object), part.kind == .changes else { return false }
         return local.contains { line in
             guard line.start == history, let whole = line.chain.file(holding: part.revision) else { return false }
@@ -60,7 +62,7 @@ extension CopyState {
         }
     }
 
-    private func isThinned(_ object: String, _ local: [BackupLine]) -> Bool {
+    private func isThinned(_ object: String, _ local: [Timeline]) -> Bool {
         guard let (history, snapshot) = BackupName.parse(path: object), snapshot.kind == .snapshot else { return false }
         return local.contains { line in
             guard line.start == history, line.snapshots.last.map(snapshot.precedes) == true,
@@ -72,7 +74,7 @@ extension CopyState {
         }
     }
 
-    private func hasCopy(of file: BackupName, in line: BackupLine) -> Bool {
+    private func hasCopy(of file: BackupName, in line: Timeline) -> Bool {
         line.storedPaths(of: file).contains { has($0 + suffix) }
     }
 }

@@ -14,7 +14,7 @@ extension CopyState {
     /// Returns the newest timeline's files after the last uploaded one, in order, so that the store never has a gap. A
     /// merged file counts as uploaded if its last part is. If the store has no file of the timeline, the result starts
     /// at the newest snapshot.
-    package func continuation(of local: [BackupLine]) -> [String] {
+    package func continuation(of local: [Timeline]) -> [String] {
         guard let line = local.last, line.isLinked else { return [] }
         func isThere(_ file: BackupName) -> Bool { line.storedPaths(of: file).contains { has($0 + suffix) } }
         if line.chain.last.map(isThere) != false { return [] }
@@ -32,14 +32,14 @@ extension CopyState {
             .filter { wants($0 + suffix) }
     }
 
-    package func unsentSnapshot(of local: [BackupLine]) -> Unsent? {
+    package func unsentSnapshot(of local: [Timeline]) -> Unsent? {
         guard let line = local.last, line.isLinked, let snapshot = line.snapshots.last else { return nil }
         return unsent(snapshot, of: line)
     }
 
     /// Returns the files that the store lacks, apart from those of `continuation` and `unsentSnapshot`. The newest come
     /// first, so that each upload extends the restorable range backwards.
-    package func backlog(of local: [BackupLine]) -> [Unsent] {
+    package func backlog(of local: [Timeline]) -> [Unsent] {
         let urgent: Set<String> = Set(continuation(of: local) + [unsentSnapshot(of: local)?.path].compactMap(\.self))
         return local.reversed().filter(\.isLinked).flatMap { line in
             (line.snapshots + line.chain.filter { $0.kind != .snapshot }).reversed()
@@ -47,7 +47,7 @@ extension CopyState {
         }
     }
 
-    private func unsent(_ file: BackupName, of line: BackupLine) -> Unsent? {
+    private func unsent(_ file: BackupName, of line: Timeline) -> Unsent? {
         guard let path = line.storedPaths(of: file).first, wants(path + suffix) else { return nil }
         guard file.kind == .snapshot else { return Unsent(path: path, after: []) }
         return Unsent(
@@ -55,7 +55,7 @@ extension CopyState {
     }
 
     /// Returns the local files of formats 1 and 2 that the store lacks, and that are never uploaded.
-    package func leftBehind(of local: [BackupLine]) -> [String] {
+    package func leftBehind(of local: [Timeline]) -> [String] {
         local.filter { !$0.isLinked }.flatMap { line in (line.snapshots + line.chain).flatMap(line.storedPaths) }
             .filter { !has($0 + suffix) }
     }

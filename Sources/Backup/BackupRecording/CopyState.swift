@@ -5,7 +5,7 @@ internal import MartletStreams
 /// upload, verify and remove, and reports the results back.
 package struct CopyState: Sendable {
     /// An upload record: it shows that this backup has uploaded an object, and so may remove that object.
-    package struct Receipt: Equatable, Sendable {
+    package struct UploadRecord: Equatable, Sendable {
         /// The size and CRC-32C of the uploaded bytes; nil until the upload has succeeded.
         package var sent: (size: Int64, checksum: UInt32)? {
             get { size > 0 ? (size, checksum) : nil }
@@ -22,7 +22,7 @@ package struct CopyState: Sendable {
     }
 
     /// The newest state of a history that the remote store can restore.
-    package struct Reach: Equatable, Sendable {
+    package struct RestorableState: Equatable, Sendable {
         package let history: Int64
         package let revision: Int64
         package let snapshot: BackupName
@@ -36,7 +36,7 @@ package struct CopyState: Sendable {
             self.marks = marks
         }
 
-        package func includes(_ other: Reach) -> Bool {
+        package func includes(_ other: RestorableState) -> Bool {
             history == other.history && revision >= other.revision && !snapshot.precedes(other.snapshot)
                 && (other.snapshot.precedes(snapshot) || marks.isSuperset(of: other.marks))
         }
@@ -49,12 +49,12 @@ package struct CopyState: Sendable {
     private static let snapshotRounds: Int = 48
 
     /// The upload records, by the path of their object.
-    package private(set) var receipts: [String: Receipt]
+    package private(set) var uploadRecords: [String: UploadRecord]
     /// The sizes of the store's objects; nil before its first listing.
     package private(set) var objects: [String: Int64]?
     /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
     /// history.
-    package private(set) var reach: Reach?
+    package private(set) var reach: RestorableState?
     /// The newest history's intact objects in the store, from the snapshot of `reach` on.
     private(set) var recent: [String: BackupName] = [:]
     /// The history that `recent` belongs to; nil if `recent` must be rebuilt.
@@ -63,9 +63,9 @@ package struct CopyState: Sendable {
     private var isReachCurrent: Bool = false
     /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the local
     /// directory no longer has.
-    package private(set) var foreign: [BackupLine] = []
+    package private(set) var foreign: [Timeline] = []
     /// The timelines in `foreign` that share a history with this directory, because a clone of the host has forked it.
-    private(set) var forks: [BackupLine] = []
+    private(set) var forks: [Timeline] = []
     /// The heartbeats in the store that this directory has sent, by path.
     private(set) var heartbeats: [String: Heartbeat] = [:]
     /// The sizes of the objects that were uploaded while a listing was in flight, and that the listing may not show.
@@ -81,15 +81,15 @@ package struct CopyState: Sendable {
     /// The suffix that an object's path has in addition to its local file's path: `.age` if uploads are encrypted.
     package let suffix: String
 
-    package init(of store: any FileStore, isEncrypted: Bool, receipts: [String: Receipt]) {
+    package init(of store: any FileStore, isEncrypted: Bool, uploadRecords: [String: UploadRecord]) {
         location = BackupLocation(store)
         suffix = isEncrypted ? BackupName.encrypted : ""
-        self.receipts = receipts
+        self.uploadRecords = uploadRecords
         location.skipsEncrypted = true
     }
 
     /// Whether this backup has uploaded the object, and it is not known to be missing or damaged.
-    package func has(_ object: String) -> Bool { objects?[object] != nil && receipts[object]?.isUnsound == false }
+    package func has(_ object: String) -> Bool { objects?[object] != nil && uploadRecords[object]?.isUnsound == false }
 
     func wants(_ object: String) -> Bool { !has(object) && !withheld.contains(object) }
 
@@ -114,33 +114,36 @@ package struct CopyState: Sendable {
             }
             // An object without an upload record was uploaded just before a crash, by an earlier release, or by a
             // clone.
-            var receipt: Receipt = receipts[object] ?? Receipt()
+            var record: UploadRecord = uploadRecords[object] ?? UploadRecord()
             let fits: Bool = suffix.isEmpty ? size == bytes : AgeEncryption.fits(size, plainBytes: bytes)
-            if !(receipt.sent.map { $0.size == size } ?? fits), !receipt.isUnsound {
-                receipt.isUnsound = true
+            if !(record.sent.map { $0.size == size } ?? fits), !record.isUnsound {
+                record.isUnsound = true
                 faulty.append(object)
             }
-            receipts[object] = receipt
+            uploadRecords[object] = record
         }
         objects = now
         // An upload record is kept while the store lists its object or the local file exists, even after a removal.
-        receipts = receipts.filter { now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil }
+        uploadRecords = uploadRecords.filter {
+            now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil
+        }
         recentHistory = nil
-        heartbeats = receipts.keys.filter(has).reduce(into: [:]) { $0[$1] = Heartbeat(path: $1) }
+        heartbeats = uploadRecords.keys.filter(has).reduce(into: [:]) { $0[$1] = Heartbeat(path: $1) }
         findForeignLines(among: Array(now.keys), local: Set(local.keys.map(BackupName.history(of:))))
         return faulty.sorted()
     }
 
     private mutating func findForeignLines(among paths: [String], local: Set<Int64?>) {
-        let others = Set(paths.filter { receipts[$0] == nil }.map(BackupName.history(of:)))
+        let others = Set(paths.filter { uploadRecords[$0] == nil }.map(BackupName.history(of:)))
             .union(Set(paths.map(BackupName.history(of:))).subtracting(local))
-        let own = Set(receipts.keys.map(BackupName.history(of:)))
+        let own = Set(uploadRecords.keys.map(BackupName.history(of:)))
         // No file is opened here, so another backup's change files within this history count as a fork.
-        let lines = BackupLine.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
-            !own.contains($0.start) || receipts["\($0.history)/\($1)\(suffix)"] != nil
+        let lines = Timeline.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
+            !own.contains($0.start) || uploadRecords["\($0.history)/\($1)\(suffix)"] != nil
         }
-        func isOthers(_ line: BackupLine) -> Bool {
-            (line.chain.last ?? line.snapshots.last).map(line.storedPaths)?.allSatisfy { receipts[$0] == nil } == true
+        func isOthers(_ line: Timeline) -> Bool {
+            (line.chain.last ?? line.snapshots.last).map(line.storedPaths)?.allSatisfy { uploadRecords[$0] == nil }
+                == true
         }
         foreign = lines.filter { isOthers($0) || !local.contains($0.start) }
         forks = lines.filter { isOthers($0) && own.contains($0.start) }
@@ -148,12 +151,12 @@ package struct CopyState: Sendable {
 
     /// Creates an object's upload record before the upload, since the store may keep the object even if the request
     /// fails.
-    package mutating func willSend(_ object: String) { receipts[object] = receipts[object] ?? Receipt() }
+    package mutating func willSend(_ object: String) { uploadRecords[object] = uploadRecords[object] ?? UploadRecord() }
 
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
-        var receipt: Receipt = Receipt()
-        receipt.sent = (size, checksum)
-        receipts[object] = receipt
+        var record: UploadRecord = UploadRecord()
+        record.sent = (size, checksum)
+        uploadRecords[object] = record
         fresh[object] = size
         objects?[object] = size
         heartbeats[object] = Heartbeat(path: object)
@@ -180,33 +183,33 @@ package struct CopyState: Sendable {
     /// - Returns: false if the object differs from what was uploaded.
     package mutating func didRead(_ object: String, _ found: (size: Int64, checksum: UInt32)?) -> Bool {
         // The object may have been removed during the download.
-        guard has(object), var receipt = receipts[object] else { return true }
+        guard has(object), var record = uploadRecords[object] else { return true }
         if let found {
-            receipt.isUnsound = receipt.sent.map { $0 != found } ?? (found.size != objects?[object])
+            record.isUnsound = record.sent.map { $0 != found } ?? (found.size != objects?[object])
         } else {
-            receipt.isUnsound = true
+            record.isUnsound = true
         }
-        receipt.round = round
-        receipts[object] = receipt
-        if receipt.isUnsound { recentHistory = nil }
-        return !receipt.isUnsound
+        record.round = round
+        uploadRecords[object] = record
+        if record.isUnsound { recentHistory = nil }
+        return !record.isUnsound
     }
 
     /// Updates `reach`, the newest state that the store can restore. This scans only `recent`, except after a listing
     /// or the loss of an object.
-    package mutating func survey(newest history: Int64?) {
+    package mutating func updateRestorableState(newest history: Int64?) {
         if recentHistory != history {
-            let own = receipts.keys.filter { has($0) && BackupName.history(of: $0) == history }
+            let own = uploadRecords.keys.filter { has($0) && BackupName.history(of: $0) == history }
             recent = own.reduce(into: [:]) { $0[$1] = BackupName.file(of: $1) }
             recentHistory = history
             isReachCurrent = false
         }
         guard !isReachCurrent || history == nil else { return }
         isReachCurrent = true
-        let found = BackupLine.all(recent.keys, at: location).compactMap { line -> Reach? in
+        let found = Timeline.all(recent.keys, at: location).compactMap { line -> RestorableState? in
             guard let snapshot = line.snapshots.last else { return nil }
             let marks = Set(line.marksWithoutSnapshot(after: snapshot).compactMap(\.link))
-            return Reach(
+            return RestorableState(
                 history: line.start, revision: line.reach(from: snapshot.revision), snapshot: snapshot, marks: marks)
         }.max { $0.revision == $1.revision ? $0.snapshot.precedes($1.snapshot) : $0.revision < $1.revision }
         if let first = found?.snapshot.revision { recent = recent.filter { $0.value.revision >= first } }
@@ -217,15 +220,15 @@ package struct CopyState: Sendable {
     /// Selects the objects for a verification round: the unverified ones that the newest state needs, and some of those
     /// that were verified longest ago. Returns nil while the store cannot restore the history.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
-        survey(newest: history)
+        updateRestorableState(newest: history)
         guard let reach, reach.history == history else { return nil }
-        for (path, file) in recent where receipts[path]?.round == 0 {
+        for (path, file) in recent where uploadRecords[path]?.round == 0 {
             let isDue = objects?[path] ?? 0 <= Self.olderPerRound.bytes || round % Self.snapshotRounds == 0
             if file.kind != .snapshot || (file == reach.snapshot && isDue) { unread.insert(path) }
         }
         round += 1
         var paths = exchange(&unread, with: [])
-        let others = receipts.filter { has($0.key) && heartbeats[$0.key] == nil && !paths.contains($0.key) }
+        let others = uploadRecords.filter { has($0.key) && heartbeats[$0.key] == nil && !paths.contains($0.key) }
         credit = min(credit, 0) + Self.olderPerRound.bytes
         for (_, path) in others.map({ ($0.value.round, $0.key) }).sorted(by: <).prefix(Self.olderPerRound.objects)
         where credit > 0 {

@@ -40,7 +40,7 @@ final class FirstUpload: Sendable {
     }
 
     func failed(_ error: any Error) {
-        guard (error as? any StoreFailure)?.isLasting == true else { return }
+        guard (error as? any StoreFailure)?.isPermanent == true else { return }
         state.withLock { $0.refusal = "\(error)" }
     }
 }
@@ -49,7 +49,7 @@ final class FirstUpload: Sendable {
 /// to them.
 struct EncryptionMissing: StoreFailure, CustomStringConvertible {
     let store: String
-    let isLasting: Bool = true
+    let isPermanent: Bool = true
 
     var description: String { "\(store) has encrypted files, and --encrypt-to is not set" }
 }

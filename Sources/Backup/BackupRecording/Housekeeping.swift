@@ -70,7 +70,7 @@ struct Housekeeping: Sendable {
             do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
         // `all` has all timelines if a pass over the whole directory is due. Otherwise only recent files are merged.
-        var all: [BackupLine]?
+        var all: [Timeline]?
         if pass.isDue { attempt("remove expired files") { all = try removeExpired(interrupt) } }
         attempt("thin snapshots") {
             guard let (removed, damaged) = try all.map({ try thinning.thin($0, in: writer, interrupt: interrupt) })
@@ -91,17 +91,17 @@ struct Housekeeping: Sendable {
     }
 
     /// Removes the expired files from the local directory, and returns the timelines that are left.
-    private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [BackupLine] {
+    private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [Timeline] {
         let now = clock.read()
         let span = keep.milliseconds
-        var lines = try writer.location.lines()
+        var lines = try writer.location.timelines()
         // Files of format 1 have run time 0, so they count as written when a later release first started.
         let (removed, damaged) = try retention.removeExpired(
             lines, in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
         for damage in damaged { status.failed("\(damage); keeping older files") }
         if removed > 0 {
             status.log("removed \(removed) expired files")
-            lines = try writer.location.lines()
+            lines = try writer.location.timelines()
         }
         copy?.expire(before: retention.base)
         pass.note(lines)

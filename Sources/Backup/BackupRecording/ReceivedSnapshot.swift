@@ -52,7 +52,7 @@ package final class ReceivedSnapshot: Sendable {
         // The file is closed first, because on SMB the reader's lock would make the writes fail that are still in the
         // page cache.
         try file.close()
-        let database: Database = try DatabaseFile(file.path, patience: .zero).open()
+        let database: Database = try DatabaseFile(file.path, lockTimeout: .zero).open()
         defer { try? database.close() }
         if let problem = try database.check().first { throw OperationError("the snapshot is damaged: \(problem)") }
         return (try database.revision(), try MarkedState.rows(of: database))

@@ -10,7 +10,7 @@ struct RecentFiles: Sendable {
 
     private var paths: Set<String>
     /// The timelines of `paths`; nil after `paths` has changed.
-    private var known: [BackupLine]?
+    private var known: [Timeline]?
 
     init(_ paths: [String]) { self.paths = Set(paths) }
 
@@ -18,18 +18,18 @@ struct RecentFiles: Sendable {
 
     mutating func remove(_ path: String) { if paths.remove(path) != nil { known = nil } }
 
-    mutating func lines(at location: BackupLocation) -> [BackupLine] {
+    mutating func timelines(at location: BackupLocation) -> [Timeline] {
         if let known { return known }
-        var lines: [BackupLine] = BackupLine.all(paths, at: location)
+        var lines: [Timeline] = Timeline.all(paths, at: location)
         if let kept = lines.last.map(Self.end), kept.count + Self.slack < paths.count {
             paths = Set(kept)
-            lines = BackupLine.all(paths, at: location)
+            lines = Timeline.all(paths, at: location)
         }
         known = lines
         return lines
     }
 
-    private static func end(of line: BackupLine) -> [String] {
+    private static func end(of line: Timeline) -> [String] {
         let end: Int64 = line.chain.last?.time ?? 0
         let late: Int = line.chain.reversed().prefix { abs(end - $0.time) < span }.count
         let needed: BackupName? = line.snapshots.last.flatMap { line.needed(from: $0).first }
@@ -53,5 +53,5 @@ struct FullPass: Sendable {
 
     var isDue: Bool { next <= .now }
 
-    mutating func note(_ lines: [BackupLine]) { next = .now + Self.pausePerFile * lines.flatMap(\.chain).count }
+    mutating func note(_ lines: [Timeline]) { next = .now + Self.pausePerFile * lines.flatMap(\.chain).count }
 }

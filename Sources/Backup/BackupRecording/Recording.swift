@@ -94,16 +94,16 @@ package struct Recording: Sendable {
         open = ChangeBatch(after: batch.position)
     }
 
-    package mutating func record(_ origin: BackupOrigin, isJudged: Bool) {
+    package mutating func record(_ origin: BackupOrigin, isLineageChecked: Bool) {
         open.position.origin = origin
-        open.position.isJudged = isJudged
+        open.position.isLineageChecked = isLineageChecked
     }
 
     package mutating func record(predecessor: UInt64) { open.position.predecessor = predecessor }
 
-    package mutating func record(rivals: ClosedRange<Int64>) {
-        open.position.rivals = rivals
-        durable.rivals = rivals
+    package mutating func record(conflicts: ClosedRange<Int64>) {
+        open.position.conflicts = conflicts
+        durable.conflicts = conflicts
     }
 
     package mutating func observe(raftIndex: UInt64) {

@@ -42,7 +42,7 @@ final class RememberedKeep: Sendable {
     /// Adopts the longest `--keep` of the other backups in the store, unless this backup has a value of its own.
     /// - Returns: whether ``span`` has changed.
     /// - Throws: if a heartbeat cannot be read.
-    func inherit(from lines: [BackupLine], in store: any FileStore) throws -> Bool {
+    func inherit(from lines: [Timeline], in store: any FileStore) throws -> Bool {
         guard chosen.withLock({ $0 == nil }) else { return false }
         let spans: [Duration] = try lines.compactMap(\.heartbeats.last).compactMap {
             Self.span(in: try BufferedSource(store.open($0.path)).take(32))

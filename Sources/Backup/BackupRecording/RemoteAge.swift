@@ -15,17 +15,17 @@ struct RemoteAge {
     private var failingSince: ContinuousClock.Instant?
     /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
     /// history.
-    private(set) var reach: CopyState.Reach?
+    private(set) var reach: CopyState.RestorableState?
     /// The states that are not uploaded yet, oldest first, each with the last instant at which the cluster was in that
     /// state.
-    private var pending: [(state: CopyState.Reach, instant: ContinuousClock.Instant)] = []
+    private var pending: [(state: CopyState.RestorableState, instant: ContinuousClock.Instant)] = []
 
     var completeAt: ContinuousClock.Instant? { copiedAt.map { min($0, failingSince ?? $0) } }
 
     mutating func noteComparison(hasFailed: Bool) { failingSince = hasFailed ? failingSince ?? .now : nil }
 
     /// Records that the local directory has `state`, and that the cluster was in that state at `instant`.
-    mutating func mark(_ state: CopyState.Reach, at instant: ContinuousClock.Instant) {
+    mutating func mark(_ state: CopyState.RestorableState, at instant: ContinuousClock.Instant) {
         pending.removeAll { $0.state == state || $0.state.history != state.history }
         // Dropping every other entry makes the reported age too high, never too low.
         if pending.count >= Self.pendingLimit {
@@ -35,7 +35,7 @@ struct RemoteAge {
         copied(reach)
     }
 
-    mutating func copied(_ new: CopyState.Reach?) {
+    mutating func copied(_ new: CopyState.RestorableState?) {
         if let reach, new?.history ?? reach.history == reach.history, new?.includes(reach) != true {
             // The store has lost files that it had.
             copiedAt = nil

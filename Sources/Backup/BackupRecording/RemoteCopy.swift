@@ -12,7 +12,7 @@ final class RemoteCopy: Sendable {
     private struct State {
         /// The timelines of other backups in a listing, and the listing's time. They are compared with this backup's
         /// timeline once it has caught up with that time.
-        var listed: (foreign: [BackupLine], at: ContinuousClock.Instant)?
+        var listed: (foreign: [Timeline], at: ContinuousClock.Instant)?
         /// The time of the next listing of the store, or nil to list it at once.
         var nextListing: ContinuousClock.Instant?
         var hasListed: Bool = false
@@ -23,13 +23,13 @@ final class RemoteCopy: Sendable {
         var knowsKeep: Bool = false
         var base: Retention.Base?
         /// The timelines that conflicted with this backup's at the last comparison.
-        var rivals: [String]?
-        /// The value for `BackupPosition.rivals`. It is nil until two comparisons in a row have found the same
+        var conflicts: [String]?
+        /// The value for `BackupPosition.conflicts`. It is nil until two comparisons in a row have found the same
         /// conflicting timelines.
-        var rivalContacts: ClosedRange<Int64>?
+        var conflictingContacts: ClosedRange<Int64>?
         var predecessor: (history: Int64, fingerprint: UInt64)?
         /// The expired histories of former backup hosts that are still to be removed.
-        var expired: [BackupLine] = []
+        var expired: [Timeline] = []
         /// New change files are delayed until this instant, because the last upload was slow.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
@@ -57,7 +57,7 @@ final class RemoteCopy: Sendable {
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
     var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
-    var rivalContacts: ClosedRange<Int64>? { state.withLock { $0.rivalContacts } }
+    var conflictingContacts: ClosedRange<Int64>? { state.withLock { $0.conflictingContacts } }
     var firstUpload: FirstUpload { copier.firstUpload }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
     /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
@@ -117,7 +117,7 @@ final class RemoteCopy: Sendable {
 
     /// Returns the store's timelines that the local directory lacks, or nil if the first listing fails or takes too
     /// long.
-    func foreignLines() async throws -> [BackupLine]? {
+    func foreignLines() async throws -> [Timeline]? {
         let end: ContinuousClock.Instant = .now + Self.longestDelay
         while .now < end, state.withLock({ $0.isKnown && !$0.hasListed }) {
             try await Task.sleep(for: .milliseconds(20))
@@ -178,7 +178,7 @@ final class RemoteCopy: Sendable {
         }
         do { try review() } catch { status.failed("cannot compare the histories in \(store): \(error)") }
         if pass.isDue {
-            let local: [BackupLine] = try copier.localLines()
+            let local: [Timeline] = try copier.localTimelines()
             pass.note(local)
             try copier.sendBacklog(local)
         } else {
@@ -196,7 +196,7 @@ final class RemoteCopy: Sendable {
         do {
             if pass.isDue {
                 let base: Retention.Base? = state.withLock { $0.base }
-                let local = try copier.localLines()
+                let local = try copier.localTimelines()
                 pass.note(local)
                 try copier.removeNeedless(before: base, local)
             } else {
@@ -212,14 +212,14 @@ final class RemoteCopy: Sendable {
 
     private func list() throws {
         report(try copier.list(), as: "is missing, or has a wrong size")
-        let local = try copier.localLines()
+        let local = try copier.localTimelines()
         let known = copier.state
         let pause: Duration = max(listingInterval, Self.listingPausePerObject * (known.objects?.count ?? 0))
         let isFirst: Bool = state.withLock { state in
             state.nextListing = .now + pause
             return !exchange(&state.hasListed, with: true)
         }
-        let foreign: [BackupLine] = known.foreign
+        let foreign: [Timeline] = known.foreign
         if !state.withLock({ $0.knowsKeep }) {
             do {
                 if try keep.inherit(from: foreign, in: files) {
@@ -244,7 +244,7 @@ final class RemoteCopy: Sendable {
     }
 
     /// Reports lost files of backups that no longer run. A running backup uploads its own lost files again.
-    private func reportLosses(in foreign: [BackupLine]) {
+    private func reportLosses(in foreign: [Timeline]) {
         let now = LinuxClock().unixMilliseconds()
         let ended = foreign.filter { $0.heartbeats.last?.isFresh(at: now) == false }
         let losses = BackupListing.missingFiles(in: ended, horizon: now - keep.milliseconds)
@@ -258,21 +258,21 @@ final class RemoteCopy: Sendable {
             foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
         else { return }
         state.withLock { $0.listed = nil }
-        let local = foreign.isEmpty ? [] : try copier.localLines()
+        let local = foreign.isEmpty ? [] : try copier.localTimelines()
         let figures = status.figures
         let isVerified = figures.verifiedAt != nil && figures.remote?.reach?.history == local.last?.start
         let mayExpire: Bool = isVerified && state.withLock { $0.knowsKeep }
         let found = try StoreReview(of: local, among: foreign, keep: mayExpire ? keep.milliseconds : nil)
-        let rivals = found.rivals
+        let conflicts = found.conflicts
         let history = local.last?.start ?? 0
         state.withLock { $0.expired = found.expired }
         for old in found.expired { status.log("\(old.path) has expired") }
         if let fork = found.predecessor { state.withLock { $0.predecessor = (history, fork) } }
-        let before = state.withLock { exchange(&$0.rivals, with: rivals.map(\.name)) }
+        let before = state.withLock { exchange(&$0.conflicts, with: conflicts.map(\.name)) }
         // A conflict counts only if two comparisons in a row show it: a backup that has just started may share no
         // revision with the others yet.
-        let lasting = rivals.filter { before?.contains($0.name) == true }
-        if before == rivals.map(\.name) { state.withLock { $0.rivalContacts = found.rivalContacts } }
+        let lasting = conflicts.filter { before?.contains($0.name) == true }
+        if before == conflicts.map(\.name) { state.withLock { $0.conflictingContacts = found.conflictingContacts } }
         status.update { $0.remote?.hasConflictingHistory = !lasting.isEmpty }
         for other in lasting {
             status.failed(
@@ -280,7 +280,7 @@ final class RemoteCopy: Sendable {
                     + "choose: give each cluster its own prefix")
         }
         // The store has a new fork of this history, as after a rollback of the VM: take a snapshot now, even if idle.
-        if rivals.contains(where: { $0.start == history && before?.contains($0.name) != true }) {
+        if conflicts.contains(where: { $0.start == history && before?.contains($0.name) != true }) {
             status.update { $0.snapshotAt = nil }
         }
     }

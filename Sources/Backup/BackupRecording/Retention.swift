@@ -16,8 +16,8 @@ package struct Retention: Sendable {
 
         /// Returns the expired paths, in the order in which to remove them. The result is empty if `lines` lack the
         /// snapshot.
-        package func expired(among lines: [BackupLine]) -> [String] {
-            let bearing: [BackupLine] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
+        package func expired(among lines: [Timeline]) -> [String] {
+            let bearing: [Timeline] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
             guard !bearing.isEmpty else { return [] }
             var kept: Set<BackupName> = Set(bearing.flatMap { $0.needed(from: snapshot) })
             var paths: [String] = []
@@ -48,10 +48,10 @@ package struct Retention: Sendable {
     ///   - interrupt: called often; it throws to stop the work.
     /// - Returns: the number of removed files, and the snapshots that were found damaged.
     package mutating func removeExpired(
-        _ known: [BackupLine]? = nil, in writer: BackupWriter, time: Int64, runTime: Int64,
+        _ known: [Timeline]? = nil, in writer: BackupWriter, time: Int64, runTime: Int64,
         interrupt: () throws -> Void = {}
     ) throws -> (removed: Int, damaged: [BackupDamage]) {
-        let lines: [BackupLine] = try known ?? writer.location.lines()
+        let lines: [Timeline] = try known ?? writer.location.timelines()
         var found: [BackupDamage] = []
         base = try newestSound(in: lines, time: time, runTime: runTime, &found, interrupt)
         guard let base else { return (0, found) }
@@ -67,7 +67,7 @@ package struct Retention: Sendable {
     }
 
     private mutating func newestSound(
-        in lines: [BackupLine], time: Int64, runTime: Int64, _ found: inout [BackupDamage],
+        in lines: [Timeline], time: Int64, runTime: Int64, _ found: inout [BackupDamage],
         _ interrupt: () throws -> Void
     ) throws -> Base? {
         for line in lines.reversed() {

@@ -87,7 +87,7 @@ struct SnapshotSchedule: Sendable {
         guard let newest = await recorder.snapshot else { return Self.usersInterval }
         let start: ContinuousClock.Instant = .now
         do {
-            let revision: Int64 = try await blocking { try writer.rehearse(from: newest, interrupt: $0) }
+            let revision: Int64 = try await blocking { try writer.trialRestore(from: newest, interrupt: $0) }
             status.update {
                 $0.verifiedAt = .now
                 $0.verifyInterval = settings.trials.interval(after: .now - start)
@@ -183,7 +183,7 @@ struct SnapshotSchedule: Sendable {
         position.users = users
         let state: MarkedState = MarkedState(revision: revision, time: arrival.time, steps: arrival.steps, rows: rows)
         position.usersChecksum = state.usersChecksum
-        if !position.isJudged {
+        if !position.isLineageChecked {
             position = try await checkingLineage(file, at: position)
             await recorder.recordLineage(of: position)
         }
@@ -200,16 +200,16 @@ struct SnapshotSchedule: Sendable {
     /// Runs the lineage check, which compares the snapshot with the earlier histories. If the check fails to complete,
     /// or the store cannot be listed, the snapshot is stored anyway, and the next snapshot is compared.
     private func checkingLineage(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
-        let foreign: [BackupLine]? = copy == nil ? [] : try await copy?.foreignLines()
+        let foreign: [Timeline]? = copy == nil ? [] : try await copy?.foreignLines()
         let result: BackupPosition = try await blocking { interrupt in
             var restore = BackupRestore(writer.location)
             var result = position
             restore.interrupt = interrupt
             do {
-                try result.judge(after: writer.location.lines(), foreign ?? []) {
+                try result.checkLineage(after: writer.location.timelines(), foreign ?? []) {
                     try restore.isContradicted($0, by: file.path, upTo: $1)
                 }
-                result.isJudged = foreign != nil
+                result.isLineageChecked = foreign != nil
             } catch {
                 try interrupt()
                 status.failed("cannot compare the keys with an earlier history, which stays until then: \(error)")

@@ -29,7 +29,7 @@ package struct Thinning: Sendable {
     /// - Parameter lines: all timelines of the directory.
     /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot after a damaged
     ///   file stays.
-    package mutating func thin(_ lines: [BackupLine], in writer: BackupWriter, interrupt: () throws -> Void = {}) throws
+    package mutating func thin(_ lines: [Timeline], in writer: BackupWriter, interrupt: () throws -> Void = {}) throws
         -> (removed: Int, damaged: [BackupDamage])
     {
         let all: [BackupName] = lines.flatMap(\.snapshots)
@@ -58,7 +58,7 @@ package struct Thinning: Sendable {
     }
 
     private mutating func replaces(
-        _ base: BackupName, _ snapshot: BackupName, in line: BackupLine, _ interrupt: () throws -> Void
+        _ base: BackupName, _ snapshot: BackupName, in line: Timeline, _ interrupt: () throws -> Void
     ) throws -> Bool {
         guard (0..<span).contains(snapshot.time - base.time), let files = line.files(from: base, toMark: snapshot.link),
             let mark = files.last, try MarkedState(reading: line.open(mark)) != nil
@@ -72,7 +72,7 @@ package struct Thinning: Sendable {
         return true
     }
 
-    private mutating func soundBytes(of name: BackupName, in line: BackupLine, _ interrupt: () throws -> Void) throws
+    private mutating func soundBytes(of name: BackupName, in line: Timeline, _ interrupt: () throws -> Void) throws
         -> Int64
     {
         if let known = sound[name] { return known }
@@ -83,7 +83,7 @@ package struct Thinning: Sendable {
     }
 }
 
-extension BackupLine {
+extension Timeline {
     /// Returns the files after the snapshot `base`, up to and including the mark file with `link`. Returns nil if one
     /// of them is missing.
     func files(from base: BackupName, toMark link: ChainLink?) -> [BackupName]? {

@@ -4,7 +4,7 @@ package import MartletBackupFormat
 /// Lists the ranges of revisions that a backup can restore, and the problems that it finds in the backup's files.
 package struct BackupListing {
     /// A range of revisions that can all be restored: from a snapshot up to the end of its timeline, or up to a gap.
-    package struct Stretch {
+    package struct RestorableRange {
         /// The name of the range's timeline.
         package let history: String
         package let clusterID: UInt64
@@ -14,7 +14,7 @@ package struct BackupListing {
     }
 
     /// The restorable ranges, grouped by history, oldest first.
-    package private(set) var stretches: [Stretch] = []
+    package private(set) var stretches: [RestorableRange] = []
     /// Messages about damaged or missing files, and about why the newest state does not restore.
     package private(set) var problems: [String] = []
     /// The names of the histories whose first snapshot is missing or not finished yet.
@@ -35,7 +35,7 @@ package struct BackupListing {
 
     /// Returns a message for each loss of files that file names and heartbeats show. This needs no decryption key.
     /// - Parameter horizon: histories that have ended by this time are left out.
-    package static func missingFiles(in lines: [BackupLine], horizon: Int64) -> [String] {
+    package static func missingFiles(in lines: [Timeline], horizon: Int64) -> [String] {
         var missing: [String] = []
         for (index, line) in lines.enumerated() where line.lastContact > horizon {
             let others = lines[..<index].filter { $0.start == line.start }
@@ -62,22 +62,22 @@ package struct BackupListing {
     }
 
     private init(once location: BackupLocation, verifying: Bool, _ horizon: Int64) throws {
-        let lines: [BackupLine] = try location.lines()
+        let lines: [Timeline] = try location.timelines()
         // A listing of the store is not atomic, so a loss counts only if a second listing shows it too.
         if case let missing = Self.missingFiles(in: lines, horizon: horizon), !missing.isEmpty {
-            for loss in Self.missingFiles(in: try location.lines(), horizon: horizon) where missing.contains(loss) {
+            for loss in Self.missingFiles(in: try location.timelines(), horizon: horizon) where missing.contains(loss) {
                 note(loss)
             }
         }
         for (index, listed) in lines.enumerated() {
             for file in listed.afterLostMarks { note("\(listed.path): a mark or a step is missing before \(file)") }
-            let others: [BackupLine] = lines[..<index].filter { $0.start == listed.start }
+            let others: [Timeline] = lines[..<index].filter { $0.start == listed.start }
             if others.isEmpty, lines.allSatisfy({ $0.start != listed.start || $0.snapshots.isEmpty }) {
                 withoutSnapshot.append(listed.history)
             }
             steps += listed.steps.filter { !steps.contains($0) }
             var line = listed
-            var found: [Stretch] = []
+            var found: [RestorableRange] = []
             for snapshot in listed.snapshots { try add(snapshot, of: &line, to: &found, verifying: verifying) }
             stretches += found
             if verifying { try verifyRemainingFiles(of: listed) }
@@ -102,7 +102,7 @@ package struct BackupListing {
 
     /// Verifies the files that `add` does not read: mark files, clock-step files, and the change files before the first
     /// snapshot.
-    private mutating func verifyRemainingFiles(of line: BackupLine) throws {
+    private mutating func verifyRemainingFiles(of line: Timeline) throws {
         let first: Int64 = line.snapshots.first?.revision ?? .max
         for file in line.chain where file.kind != .snapshot && (file.kind != .changes || file.revision <= first) {
             do {
@@ -116,7 +116,7 @@ package struct BackupListing {
     }
 
     /// Whether a running backup has removed a snapshot since the timeline was listed.
-    private mutating func hasExpired(_ snapshot: BackupName, of line: BackupLine) throws -> Bool {
+    private mutating func hasExpired(_ snapshot: BackupName, of line: Timeline) throws -> Bool {
         let isGone: Bool = try Set(line.storedPaths(of: snapshot)).isDisjoint(with: line.location.store.list())
         isOvertaken = isOvertaken || isGone
         return isGone
@@ -126,7 +126,7 @@ package struct BackupListing {
     private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
 
     private mutating func add(
-        _ snapshot: BackupName, of line: inout BackupLine, to found: inout [Stretch], verifying: Bool
+        _ snapshot: BackupName, of line: inout Timeline, to found: inout [RestorableRange], verifying: Bool
     ) throws {
         let header: BackupHeader
         do {
@@ -143,7 +143,7 @@ package struct BackupListing {
             return
         }
         let first: (revision: Int64, time: Int64) = (snapshot.revision, snapshot.time)
-        var stretch: Stretch = Stretch(
+        var stretch: RestorableRange = RestorableRange(
             history: line.name, clusterID: header.position.clusterID, first: first, last: first)
         // Without verification, only the last two change files are opened. The second to last supplies the end time if
         // the last is damaged.

@@ -35,14 +35,14 @@ package struct BackupRestore {
     /// - Parameter warn: gets a message for each problem that the restore has worked around.
     package func run(
         _ restore: Restore, warn: (String) -> Void, progress: Progress = { _, _ in }
-    ) throws -> (point: Point, founded: Restore.Founded) {
+    ) throws -> (point: Point, newCluster: Restore.NewCluster) {
         let (choice, restore): (RestoreChoice, Restore) = try plan(restore, warn)
         var reached: Point?
-        let founded: Restore.Founded = try restore.build(from: choice.head.line.path) { database in
+        let newCluster: Restore.NewCluster = try restore.build(from: choice.head.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
             // The cluster may have compacted since the snapshot, to stay below its quota.
             if restore.revisionBump > 0 {
-                try DatabaseFile(database, patience: .zero).removeReplacedRows(progress: progress)
+                try DatabaseFile(database, lockTimeout: .zero).removeReplacedRows(progress: progress)
             }
             try LinuxDisk().open(database, .readWrite).sync()
             reached = point
@@ -54,7 +54,7 @@ package struct BackupRestore {
             return try restore.newCluster(origin: "/\(point.line.history)/\(point.snapshot)/\(state)\(fork)")
         }
         guard let reached else { preconditionFailure("a restore without a database") }
-        return (reached, founded)
+        return (reached, newCluster)
     }
 
     /// Returns the state to restore, and `restore` with the revision bump to use.
@@ -63,12 +63,12 @@ package struct BackupRestore {
     private func plan(_ restore: Restore, _ warn: (String) -> Void) throws -> (RestoreChoice, Restore) {
         let hasPeers: Bool = try restore.newCluster().members.count > 1
         let choice: RestoreChoice
-        let all: [BackupLine]
+        let all: [Timeline]
         do {
             (choice, all) = try choose(warn)
             if hasPeers, target == .newest { throw refusalOfTheNewest(choice) }
         } catch var refusal as RestoreRefusal where hasPeers && choosesBump {
-            let known: Int64 = Self.lastRevision(in: try location.lines())
+            let known: Int64 = Self.lastRevision(in: try location.timelines())
             for (index, candidate) in refusal.candidates.enumerated() {
                 refusal.candidates[index].flags += " --bump-revision \(Self.bump(of: candidate.revision, above: known))"
             }
@@ -114,7 +114,7 @@ package struct BackupRestore {
 
     /// Returns the highest revision of all histories. Clients may have seen any of them, including those of a cluster
     /// from an earlier restore.
-    private static func lastRevision(in lines: [BackupLine]) -> Int64 {
+    private static func lastRevision(in lines: [Timeline]) -> Int64 {
         lines.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
     }
 
@@ -132,22 +132,22 @@ package struct BackupRestore {
         try LinuxDisk().createDirectory(directory)
         defer { try? LinuxDisk().removeTree(directory) }
         let point: Point = try fill(directory + "/db", choice, warn, progress)
-        return (point, try DatabaseFile(directory + "/db", patience: .zero).entries(from: key, to: end))
+        return (point, try DatabaseFile(directory + "/db", lockTimeout: .zero).entries(from: key, to: end))
     }
 
     /// Runs a trial restore of the newest state from this snapshot and no other, and checks every page of the result.
     /// - Returns: the restored revision.
-    package func rehearse(_ snapshot: BackupName, of line: BackupLine, at path: String) throws -> Int64 {
+    package func trialRestore(_ snapshot: BackupName, of line: Timeline, at path: String) throws -> Int64 {
         try Self.extract(line.open(snapshot), to: path, interrupt)
         // The trial must fail where a restore would refuse because of the directory's other histories.
         _ = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }
         var point: Point = Point(snapshot, of: line)
-        let choice = RestoreChoice(try LineEnd(line))
+        let choice = RestoreChoice(try TimelineEnd(line))
         // A damaged mark file fails the trial. A change of users that still waits for its snapshot does not, because
         // the backup's age metric shows it.
         for mark in line.marksWithoutSnapshot(after: snapshot) { _ = try MarkedState(reading: line.open(mark)) }
         try advance(&point, in: path, choice) { _, _ in }
-        let database: Database = try DatabaseFile(path, patience: .zero).open()
+        let database: Database = try DatabaseFile(path, lockTimeout: .zero).open()
         defer { try? database.close() }
         if let problem = try database.check().first {
             throw BackupDamage(path: line.path(of: snapshot), reason: "its restore is damaged: \(problem)")
@@ -157,7 +157,7 @@ package struct BackupRestore {
 
     /// Chooses the state to restore. If the choice depends on whether a backup is still running, this waits for up to
     /// `Heartbeat.timeout` to find out.
-    private func choose(_ warn: (String) -> Void) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
+    private func choose(_ warn: (String) -> Void) throws -> (choice: RestoreChoice, lines: [Timeline]) {
         let deadline = ContinuousClock.now + .milliseconds(Heartbeat.timeout)
         while true {
             do {
@@ -178,7 +178,7 @@ package struct BackupRestore {
 
     /// Restores a timeline's keys up to its first damaged change file.
     /// - Returns: the restored revision.
-    func restoreSoundKeys(of end: LineEnd, at path: String) throws -> Int64 {
+    func restoreSoundKeys(of end: TimelineEnd, at path: String) throws -> Int64 {
         var failure = BackupDamage(path: end.line.path, reason: "it has no snapshot")
         for snapshot in end.line.snapshots.reversed() where end.includes(snapshot) {
             do { try Self.extract(end.line.open(snapshot), to: path, interrupt) } catch let damage as BackupDamage {

@@ -37,7 +37,7 @@ package struct FormerHistories {
     package init(_ selection: Selection, at location: BackupLocation, now: Int64) throws {
         store = location.store
         listed = Set(try location.store.list())
-        let lines = try location.lines()
+        let lines = try location.timelines()
         let (names, force, horizon): ([String], Bool, Int64) =
             switch selection {
             case .before(let time): ([], false, time)
@@ -58,7 +58,7 @@ package struct FormerHistories {
             throw OperationError("nothing was removed: the histories to keep do not restore. A restore says: \(error)")
         }
         let head = choice.head
-        let ends = try lines.map(LineEnd.init)
+        let ends = try lines.map(TimelineEnd.init)
         var kept = [head.line, newest.line]
         // A backup whose snapshots fail records only that the users changed. Another backup of the same cluster (a
         // replica) may then have the only copy of the new users, so the replicas are kept.
@@ -108,9 +108,9 @@ package struct FormerHistories {
     }
 }
 
-extension LineEnd {
+extension TimelineEnd {
     /// Returns the earlier timelines of this timeline's cluster that no restore to `horizon` or later needs.
-    func outdated(among ends: [LineEnd], before horizon: Int64) throws -> [LineEnd] {
+    func outdated(among ends: [TimelineEnd], before horizon: Int64) throws -> [TimelineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
         let witnesses = try witnesses(among: ends).map(\.line)
         return own.filter { old in
@@ -129,7 +129,7 @@ extension LineEnd {
     /// this cluster's past, and would expire. No evidence is needed if this timeline itself shows that the former
     /// cluster was replaced by a restore. Otherwise the evidence is the first timeline that shows the restore, or else
     /// the one that tells the two clusters apart.
-    fileprivate func witnesses(among ends: [LineEnd]) throws -> [(line: BackupLine, former: BackupLine)] {
+    fileprivate func witnesses(among ends: [TimelineEnd]) throws -> [(line: Timeline, former: Timeline)] {
         let own = try ends.filter { try continues($0, among: ends) }
         return try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
             .map { former in
@@ -139,14 +139,14 @@ extension LineEnd {
             }
     }
 
-    private func showsRestore(of former: LineEnd, among ends: [LineEnd]) throws -> Bool {
+    private func showsRestore(of former: TimelineEnd, among ends: [TimelineEnd]) throws -> Bool {
         try succession(of: former) == .branches && replaces(former, among: ends)
     }
 
     /// Whether `other` is an earlier timeline of this cluster. The answer permits a removal, so it needs the backup's
-    /// lineage check (`isJudged`), a recorded predecessor, or equal checksums.
-    private func continues(_ other: LineEnd, among ends: [LineEnd]) throws -> Bool {
-        guard try position?.isJudged == true || hasPredecessor(other) || agrees(with: other) == true else {
+    /// lineage check (`isLineageChecked`), a recorded predecessor, or equal checksums.
+    private func continues(_ other: TimelineEnd, among ends: [TimelineEnd]) throws -> Bool {
+        guard try position?.isLineageChecked == true || hasPredecessor(other) || agrees(with: other) == true else {
             return false
         }
         return try carriesOn(other) && successor(of: other, among: ends).carriesOn(other)
@@ -156,7 +156,7 @@ extension LineEnd {
     /// Finds a history of this cluster that does not continue `other`, and whose inherited origin dates from between
     /// the end of `other` and the start of its `successor`. The history that first recorded that origin may have
     /// expired.
-    private func inheritor(against other: LineEnd, among ends: [LineEnd]) throws -> LineEnd? {
+    private func inheritor(against other: TimelineEnd, among ends: [TimelineEnd]) throws -> TimelineEnd? {
         guard origin.history != other.origin.history else { return nil }
         let start = try successor(of: other, among: ends).line.start
         return try ends.first { end in
@@ -167,7 +167,7 @@ extension LineEnd {
         }
     }
 
-    fileprivate func doubt(replacing old: LineEnd, among ends: [LineEnd]) throws -> String? {
+    fileprivate func doubt(replacing old: TimelineEnd, among ends: [TimelineEnd]) throws -> String? {
         guard try continues(old, among: ends) else {
             return "has revision \(old.revision), and no history that stays is known to continue it"
         }

@@ -13,7 +13,7 @@ extension RestoreChoice {
         return next.min { $0.time < $1.time }?.timesToLive ?? [:]
     }
 
-    private func firstState(in line: BackupLine, after point: RestoredPoint) throws -> MarkedState? {
+    private func firstState(in line: Timeline, after point: RestoredPoint) throws -> MarkedState? {
         // Clocks can be set back, so times are compared only for an earlier history, which may be of the cluster from
         // before a restore.
         let isOrdered = line.start > head.line.start || replicas.contains { $0.line.isSame(as: line) }

@@ -5,7 +5,7 @@ package import MartletOperations
 /// Describes the state that a restore has reached, and the files that it came from.
 package struct RestoredPoint {
     /// The timeline that has the snapshot.
-    let line: BackupLine
+    let line: Timeline
     package var history: String { line.name }
     /// The ID of the cluster that was backed up.
     package fileprivate(set) var clusterID: UInt64 = 0
@@ -27,7 +27,7 @@ package struct RestoredPoint {
     package internal(set) var inferredLeases: Int = 0
     var leaseChecksum: UInt32 = 0
 
-    init(_ snapshot: BackupName, of line: BackupLine) {
+    init(_ snapshot: BackupName, of line: Timeline) {
         self.line = line
         self.snapshot = snapshot
         revision = snapshot.revision
@@ -76,9 +76,11 @@ extension RestoreChoice {
                 return point
             }
         }
-        let untried = try head.line.location.lines().filter { line in !sources.contains { $0.line.name == line.name } }
+        let untried = try head.line.location.timelines().filter { line in
+            !sources.contains { $0.line.name == line.name }
+        }
         let reasons = failures.prefix(3).map(\.reason).joined(separator: "; ")
-        var refusal = RestoreRefusal(reasons, offering: try untried.map { try LineEnd($0).upTo(head.revision) })
+        var refusal = RestoreRefusal(reasons, offering: try untried.map { try TimelineEnd($0).upTo(head.revision) })
         refusal.candidates = failures.flatMap(\.candidates) + refusal.candidates
         throw refusal
     }

@@ -5,11 +5,12 @@ internal import MartletBackupFormat
 // clock.
 extension RestoreChoice {
     /// Returns the timeline that has the cluster's state at `time`, cut off at that time.
-    static func end(at time: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void) throws
-        -> LineEnd
+    static func end(at time: Int64, among all: [TimelineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void)
+        throws
+        -> TimelineEnd
     {
-        var ends = [LineEnd]()
-        var watching = [LineEnd]()
+        var ends = [TimelineEnd]()
+        var watching = [TimelineEnd]()
         var unknown = "that time has expired, or was not recorded"
         for var end in all {
             let line = end.line
@@ -34,12 +35,12 @@ extension RestoreChoice {
             // Another cluster's history that spans `time` makes the target ambiguous, even if its files of that time
             // have expired.
             guard !ends.contains(where: { $0.line.start == other.line.start }), try other.agrees(with: head) != true,
-                try other.succession(of: LineEnd(head.line)) == nil
+                try other.succession(of: TimelineEnd(head.line)) == nil
             else { continue }
             throw RestoreRefusal(severalClusters, offering: [head, other])
         }
         for other in watching where other.revision < head.revision {
-            guard try other.line.position(at: head.revision)?.time ?? 0 > time + LineEnd.skew else { continue }
+            guard try other.line.position(at: head.revision)?.time ?? 0 > time + TimelineEnd.skew else { continue }
             throw RestoreRefusal("the backups' clocks disagree about that time", offering: [other, head])
         }
         if try !watching.contains(where: head.isReplica) {

@@ -5,7 +5,7 @@ internal import MartletBackupFormat
 extension RestoreChoice {
     /// Gives `point` the leases and users of the target, where they differ from those of its snapshot.
     /// - Returns: why the users may be outdated, or nil if they are correct.
-    func addUsers(to point: inout RestoredPoint, from source: LineEnd) throws -> String? {
+    func addUsers(to point: inout RestoredPoint, from source: TimelineEnd) throws -> String? {
         let line = source.line
         let later = line.chain.drop { $0.link != point.snapshot.link }.dropFirst()
         let marks = later.filter { $0.kind == .mark || $0.kind == .snapshot }
@@ -60,7 +60,7 @@ extension RestoreChoice {
     }
 
     /// Returns the content of the last mark file with this auth revision up to the target, or else of the next one.
-    private static func mark(of version: UsersVersion, in end: LineEnd) throws -> MarkedState? {
+    private static func mark(of version: UsersVersion, in end: TimelineEnd) throws -> MarkedState? {
         let marks = end.line.chain.filter { $0.kind == .mark }
         let count = marks.count(where: end.includes)
         // Later mark files count only up to a reconnection that left the users in doubt. After it, the same auth
@@ -76,7 +76,7 @@ extension RestoreChoice {
     /// timeline has recorded, because a reverted cluster can reuse an auth revision. If the checksum differs, `point`
     /// gets the timeline's own users.
     /// - Returns: why the users may be outdated, or nil if they are correct.
-    private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: LineEnd) throws
+    private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: TimelineEnd) throws
         -> String?
     {
         let line = head.line
@@ -137,7 +137,7 @@ extension RestoreChoice {
     }
 
     /// Returns the last mark file up to the target, if its users can be read neither from it nor from its snapshot.
-    private static func unusableMark(in end: LineEnd, after time: Int64) throws -> BackupName? {
+    private static func unusableMark(in end: TimelineEnd, after time: Int64) throws -> BackupName? {
         guard let mark = end.line.chain.last(where: { $0.kind == .mark && end.includes($0) }), mark.time > time else {
             return nil
         }
@@ -147,7 +147,7 @@ extension RestoreChoice {
 
     /// Returns why a lost mark file leaves the users in doubt, or nil if it does not. There is no doubt if the next
     /// readable header or heartbeat shows the same auth revision.
-    private static func lostMark(in end: LineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
+    private static func lostMark(in end: TimelineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
         throws -> String?
     {
         let line = end.line
@@ -168,7 +168,7 @@ extension RestoreChoice {
 
     /// Returns why the users are in doubt if the backup's request for the auth revision had failed at the target.
     /// Returns nil if the next answer or the next snapshot shows that they had not changed.
-    private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: LineEnd) throws -> String? {
+    private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: TimelineEnd) throws -> String? {
         var missed: [BackupPosition] = []
         var answer: BackupPosition?
         for file in end.line.chain[(end.lastFile ?? 0)...] {
@@ -196,7 +196,7 @@ extension RestoreChoice {
     }
 
     /// Whether one of the replicas that `isWitness` selects has the same users at the target, with no doubt about them.
-    private func isConfirmed(_ point: RestoredPoint, by isWitness: (LineEnd) -> Bool) throws -> Bool {
+    private func isConfirmed(_ point: RestoredPoint, by isWitness: (TimelineEnd) -> Bool) throws -> Bool {
         guard let used = try Self.usersChecksum(of: point) else { return false }
         return try replicas.filter(isWitness).contains { end in
             let position = try end.lastFile.flatMap { try end.line.header(end.line.chain[$0]) }?.position
@@ -207,7 +207,7 @@ extension RestoreChoice {
 
     /// Whether the first snapshot after the target still had the same users. For etcd 3.4, whose members salt passwords
     /// differently, only the auth revision is compared.
-    private static func nextMarkConfirms(_ point: RestoredPoint, in end: LineEnd) throws -> Bool {
+    private static func nextMarkConfirms(_ point: RestoredPoint, in end: TimelineEnd) throws -> Bool {
         guard let used = try usersChecksum(of: point) else { return false }
         for mark in end.line.chain where !end.includes(mark) {
             guard let next = try end.line.state(in: mark), !end.includes(next.snapshot(mark.link)) else { continue }
@@ -218,7 +218,7 @@ extension RestoreChoice {
     }
 
     /// Returns the auth revision that the cluster had reached by the target, as far as this timeline shows.
-    static func users(at end: LineEnd) throws -> UsersVersion {
+    static func users(at end: TimelineEnd) throws -> UsersVersion {
         let mark = end.line.chain.last { $0.kind == .mark && end.includes($0) }
         let files = [mark, end.line.snapshots.last(where: end.includes)].compactMap(\.self)
         var versions = try files.compactMap(end.line.header).map(\.position.users)

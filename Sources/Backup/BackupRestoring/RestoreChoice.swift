@@ -27,16 +27,16 @@ package struct RestoreChoice {
         "the histories may be of several clusters, as after a rehearsal, or when a cluster was emptied or reverted"
 
     /// The timeline that defines the state, up to the target. It may lack a snapshot.
-    let head: LineEnd
+    let head: TimelineEnd
     /// All timelines that have the same writes, up to the target, including `head`.
-    private(set) var replicas: [LineEnd]
+    private(set) var replicas: [TimelineEnd]
     /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
-    package private(set) var sources: [LineEnd]
+    package private(set) var sources: [TimelineEnd]
     /// All timelines with the same cluster ID as `head`, not cut off at the target.
-    private(set) var linesOfCluster: [BackupLine] = []
+    private(set) var linesOfCluster: [Timeline] = []
 
     /// Chooses the state at the end of one timeline, without looking at others.
-    init(_ end: LineEnd) {
+    init(_ end: TimelineEnd) {
         head = end
         replicas = [end]
         sources = [end]
@@ -45,9 +45,8 @@ package struct RestoreChoice {
     /// Chooses the state that `target` means among `lines`.
     /// - Parameter name: the value of `--history`.
     /// - Throws: `RestoreRefusal`.
-    init(_ target: Target, named name: String?, among lines: [BackupLine], now: Int64?, _ warn: (String) -> Void) throws
-    {
-        let all = try lines.map(LineEnd.init)
+    init(_ target: Target, named name: String?, among lines: [Timeline], now: Int64?, _ warn: (String) -> Void) throws {
+        let all = try lines.map(TimelineEnd.init)
         let named = all.filter { name.map($0.line.answers) ?? true }
         switch target {
         case .newest:
@@ -58,7 +57,7 @@ package struct RestoreChoice {
         case .time(let time): self.init(try Self.end(at: time, among: named, isNamed: name != nil, now: now, warn))
         }
         let head = self.head
-        let whole = try LineEnd(head.line)
+        let whole = try TimelineEnd(head.line)
         linesOfCluster = all.filter { $0.position?.clusterID == head.position?.clusterID }.map(\.line)
         for other in all where !other.line.isSame(as: head.line) {
             // A backup that encrypts for another key may have died before it wrote a heartbeat with the checksum of its
@@ -72,7 +71,7 @@ package struct RestoreChoice {
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
         // All members must start from the same snapshot, so the order ignores which running backup is ahead.
-        func rank(_ end: LineEnd) -> (Int64, Int64, Int64) {
+        func rank(_ end: TimelineEnd) -> (Int64, Int64, Int64) {
             (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)
         }
         sources = replicas.filter {
@@ -91,12 +90,12 @@ package struct RestoreChoice {
     /// - Returns: the choice, and all timelines at the location.
     package static func make(
         _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
-    ) throws -> (choice: RestoreChoice, lines: [BackupLine]) {
+    ) throws -> (choice: RestoreChoice, lines: [Timeline]) {
         var attempt = 1
         var listed = [[BackupName]]()
         var refusal: RestoreRefusal?
         while true {
-            let lines: [BackupLine] = try location.lines { target.mayLie(in: $0) }
+            let lines: [Timeline] = try location.timelines { target.mayLie(in: $0) }
             guard lines.contains(where: { name.map($0.answers) ?? true }) else {
                 throw OperationError("there is no \(name ?? "backup") in \(location.store.name)")
             }
@@ -112,14 +111,14 @@ package struct RestoreChoice {
     }
 
     /// Returns the one timeline that no other replaces, and throws `RestoreRefusal` unless there is exactly one.
-    static func only(among ends: [LineEnd], now: Int64?) throws -> LineEnd {
-        let current = try LineEnd.current(among: ends, now: now)
+    static func only(among ends: [TimelineEnd], now: Int64?) throws -> TimelineEnd {
+        let current = try TimelineEnd.current(among: ends, now: now)
         guard current.count == 1 else { throw RestoreRefusal(severalClusters, offering: ends) }
         return current[0]
     }
 
     /// Refuses to take the end of `head` as the newest state if a heartbeat shows that there was a later state.
-    static func checkNothingFollows(_ head: LineEnd, among all: [LineEnd]) throws {
+    static func checkNothingFollows(_ head: TimelineEnd, among all: [TimelineEnd]) throws {
         for end in all {
             guard let stored = end.line.heartbeats.last?.stored, stored > head.revision, try head.isReplica(of: end),
                 !all.contains(where: { $0.line.start == end.line.start && $0.revision >= stored })
@@ -144,7 +143,9 @@ package struct RestoreChoice {
 
     /// Returns the timeline that has `revision`, cut off there. A revision identifies a state only if all clusters and
     /// forks that may have reached it had the same writes up to it.
-    private static func end(with revision: Int64, among all: [LineEnd], isNamed: Bool, now: Int64?) throws -> LineEnd {
+    private static func end(with revision: Int64, among all: [TimelineEnd], isNamed: Bool, now: Int64?) throws
+        -> TimelineEnd
+    {
         let bases = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision }
         var holders = bases.filter { revision <= $0.revision }
         if holders.isEmpty {
@@ -152,10 +153,10 @@ package struct RestoreChoice {
             let bare = all.filter { $0.line.snapshots.isEmpty && $0.line.chain.file(holding: revision) != nil }
             holders = try bare.filter { try bases.contains(where: $0.isReplica) }
         }
-        guard let end = try LineEnd.current(among: holders).last ?? holders.last else {
+        guard let end = try TimelineEnd.current(among: holders).last ?? holders.last else {
             throw RestoreRefusal("the backup does not have that state", offering: all)
         }
-        let current = isNamed ? [] : try LineEnd.current(among: all, now: now)
+        let current = isNamed ? [] : try TimelineEnd.current(among: all, now: now)
         for other in holders + current where try !other.isReplica(of: end) {
             let agreement = try other.agrees(with: end, at: revision)
             if other.line.start == end.line.start, agreement == true || revision == 1 { continue }

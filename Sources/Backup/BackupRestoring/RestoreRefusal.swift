@@ -19,7 +19,7 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
     /// Whether a backup seems to be running, so that its next heartbeat may remove the reason for the refusal.
     var awaitsHeartbeat: Bool = false
 
-    init(_ reason: String, offering ends: [LineEnd], adding flag: String = "") {
+    init(_ reason: String, offering ends: [TimelineEnd], adding flag: String = "") {
         self.reason = reason
         for end in ends {
             guard let first = end.line.snapshots.first else { continue }

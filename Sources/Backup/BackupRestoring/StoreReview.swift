@@ -4,27 +4,27 @@ package import MartletBackupFormat
 /// conflicts and expired histories, by the same rules by which a restore chooses a timeline.
 package struct StoreReview {
     /// The timelines that a restore would take instead of this backup's, or that would make it refuse.
-    package private(set) var rivals: [BackupLine] = []
+    package private(set) var conflicts: [Timeline] = []
     /// The range of the times at which the conflicting histories last reached their cluster. The backup records it in
-    /// `BackupPosition.rivals`.
-    package private(set) var rivalContacts: ClosedRange<Int64> = 0...0
+    /// `BackupPosition.conflicts`.
+    package private(set) var conflictingContacts: ClosedRange<Int64> = 0...0
     /// The fingerprint of the fork that this backup's timeline replaces. The backup records it, because the files that
     /// show the replacement expire.
     package private(set) var predecessor: UInt64?
     /// The histories of the same cluster that `--keep` no longer needs, and that no running backup will remove itself.
-    package private(set) var expired: [BackupLine] = []
+    package private(set) var expired: [Timeline] = []
 
     /// Compares the newest timeline in `local` with the timelines in `foreign`.
     /// - Parameter keep: `--keep` in milliseconds; nil while the store lacks a verified snapshot of this backup.
-    package init(of local: [BackupLine], among foreign: [BackupLine], keep: Int64?) throws {
+    package init(of local: [Timeline], among foreign: [Timeline], keep: Int64?) throws {
         guard let newest = local.last, !foreign.isEmpty else { return }
-        let own = try LineEnd(newest)
-        let others = try foreign.map(LineEnd.init).filter { $0.position != nil }
-        let ends = try (others + local.map(LineEnd.init)).sorted { $0.line.start < $1.line.start }
-        let current = try LineEnd.current(among: ends).filter {
+        let own = try TimelineEnd(newest)
+        let others = try foreign.map(TimelineEnd.init).filter { $0.position != nil }
+        let ends = try (others + local.map(TimelineEnd.init)).sorted { $0.line.start < $1.line.start }
+        let current = try TimelineEnd.current(among: ends).filter {
             try $0.revision > own.revision || !own.isReplica(of: $0)
         }
-        rivals = current.map(\.line)
+        conflicts = current.map(\.line)
         // A conflict with another cluster ID or with a fork stays visible after files expire, so only the other
         // conflicts are recorded. They include the earlier histories of each conflicting one.
         let twins = current.filter {
@@ -32,14 +32,14 @@ package struct StoreReview {
         }
         let origins = Set(twins.map(\.origin.history)).subtracting([own.origin.history])
         let contacts = (twins + ends.filter { origins.contains($0.origin.history) }).map(\.line.lastContact)
-        rivalContacts = (contacts.min() ?? 0)...(contacts.max() ?? 0)
+        conflictingContacts = (contacts.min() ?? 0)...(contacts.max() ?? 0)
         if let fork = others.filter({ $0.line.start == newest.start }).max(by: { $0.time < $1.time }),
             fork.line.chain.contains(where: { $0.link?.before == newest.chain.first?.link?.before }),
             try own.succession(of: fork) != nil
         {
             predecessor = fork.line.fingerprint
         }
-        guard rivals.isEmpty, var left = keep else { return }
+        guard conflicts.isEmpty, var left = keep else { return }
         // `--keep` counts only the time in which a backup was recording, and in each history only the time since its
         // last clock step.
         var horizon = newest.lastContact

@@ -84,5 +84,5 @@ extension BackupLocation {
 }
 
 extension DiskError: StoreFailure {
-    package var isLasting: Bool { [.permissionDenied, .readOnlyFileSystem, .notADirectory].contains(reason) }
+    package var isPermanent: Bool { [.permissionDenied, .readOnlyFileSystem, .notADirectory].contains(reason) }
 }

@@ -43,7 +43,7 @@ package final class HTTPTransport: Sendable {
             try tls?.ready(on: MultiThreadedEventLoopGroup.singleton.next()).wait()
             // AsyncHTTPClient sends no request on a connection before this initializer has succeeded.
             options.http1_1ConnectionDebugInitializer = { HTTPTransport.prepare($0, to: host, tls: tls) }
-            if tls != nil, let proxy = ForwardProxy.ofProcess, try proxy.carries(.https, to: host, port: port) {
+            if tls != nil, let proxy = ForwardProxy.fromEnvironment, try proxy.carries(.https, to: host, port: port) {
                 options.proxy = .server(
                     host: try ClientBootstrap.address(of: proxy.host, accepting: proxy.port), port: proxy.port,
                     authorization: proxy.credentials.map { .basic(credentials: $0) })

@@ -18,7 +18,7 @@ struct S3Refusal: StoreFailure, CustomStringConvertible {
 
     var description: String { "\(place): \(reason)" }
     var isTransient: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.transientCodes.contains(code) }
-    var isLasting: Bool { !isTransient && status < 500 }
+    var isPermanent: Bool { !isTransient && status < 500 }
     private static let transientCodes: Set<String> = [
         "RequestTimeout", "SlowDown", "InternalError", "OperationAborted", "ThrottlingException",
         "KMS.ThrottlingException",
@@ -66,7 +66,7 @@ final class S3Requests: Sendable {
     private static let leastResumedBytes: Int = 64 << 10
 
     let settings: S3Settings
-    private let timeouts: S3Patience
+    private let timeouts: S3Timeouts
     private let clock: any Platform.Clock
     private let warn: @Sendable (String) -> Void
     private let transport: HTTPTransport
@@ -76,7 +76,7 @@ final class S3Requests: Sendable {
     private let hasServed: Atomic<Bool> = Atomic(false)
 
     init(
-        _ settings: S3Settings, timeouts: S3Patience, clock: any Platform.Clock,
+        _ settings: S3Settings, timeouts: S3Timeouts, clock: any Platform.Clock,
         warn: @escaping @Sendable (String) -> Void
     ) throws {
         let transport: HTTPTransport = try HTTPTransport(environment: settings.trust, usesTLS: settings.usesTLS)
@@ -190,7 +190,7 @@ final class S3Requests: Sendable {
 
     private func limits(of request: Request, attempt: Int) -> (silence: Duration, whole: Duration) {
         let whole: Duration =
-            timeouts.silence + .seconds((request.body.count + request.expecting) / S3Patience.leastBytesPerSecond)
+            timeouts.silence + .seconds((request.body.count + request.expecting) / S3Timeouts.leastBytesPerSecond)
         // The idle timeout does not apply while the other side may be working: a store sends nothing while it joins the
         // parts of an upload, nor does a proxy that has received a whole body and forwards it slowly.
         let mayBeWorking: Bool = request.method == .POST || request.method == .PUT && attempt >= Self.leastAttempts

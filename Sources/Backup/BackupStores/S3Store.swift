@@ -26,10 +26,10 @@ package final class S3Store: FileStore {
     ///   - clock: the clock for signatures and for the lifetime of credentials, or nil for the system's clock.
     ///   - warn: gets a message, from any thread, about each problem that is being retried.
     package init(
-        _ settings: S3Settings, patience: S3Patience = S3Patience(), clock: (any Platform.Clock)? = nil,
+        _ settings: S3Settings, timeouts: S3Timeouts = S3Timeouts(), clock: (any Platform.Clock)? = nil,
         warn: @escaping @Sendable (String) -> Void = { _ in }
     ) throws {
-        requests = try S3Requests(settings, timeouts: patience, clock: clock ?? LinuxClock(), warn: warn)
+        requests = try S3Requests(settings, timeouts: timeouts, clock: clock ?? LinuxClock(), warn: warn)
     }
 
     package func list() throws -> [String] { try sizes().keys.sorted() }

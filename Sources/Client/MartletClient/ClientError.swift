@@ -71,7 +71,7 @@ public struct ClientError: Error, Hashable, CustomStringConvertible {
     public var description: String { isOutcomeUnknown ? "\(message) (the change may have been applied)" : message }
 
     /// Whether the error is transient, so that the same call may succeed later.
-    package var isPassing: Bool { code == .unavailable || code == .timedOut }
+    package var isTransient: Bool { code == .unavailable || code == .timedOut }
 
     /// Whether the call failed because users or roles changed after the member authenticated the user and before it
     /// checked the permissions.

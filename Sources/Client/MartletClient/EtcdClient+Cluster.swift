@@ -83,7 +83,7 @@ extension EtcdClient {
     /// The members of the cluster.
     public func members() async throws -> [Member] {
         let response: Etcdserverpb_MemberListResponse = try await call(
-            "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .repeatable)
+            "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .retryable)
         return response.members.map(Member.init)
     }
 
@@ -134,7 +134,7 @@ extension EtcdClient {
     /// Returns the alarms that are currently raised.
     public func alarms() async throws -> [Alarm] {
         let response: Etcdserverpb_AlarmResponse = try await call(
-            "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .repeatable)
+            "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .retryable)
         return response.alarms.map { Alarm(member: $0.memberID, type: $0.alarm) }
     }
 

@@ -23,7 +23,7 @@ extension EtcdClient {
     /// The names of all users.
     public func users() async throws -> [String] {
         let response: Etcdserverpb_AuthUserListResponse = try await call(
-            "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .repeatable)
+            "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .retryable)
         return response.users
     }
 
@@ -54,7 +54,7 @@ extension EtcdClient {
     /// The roles that a user has.
     public func roles(of user: String) async throws -> [String] {
         let response: Etcdserverpb_AuthUserGetResponse = try await call(
-            "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = user }, as: .repeatable)
+            "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = user }, as: .retryable)
         return response.roles
     }
 
@@ -80,7 +80,7 @@ extension EtcdClient {
     /// The names of all roles.
     public func roles() async throws -> [String] {
         let response: Etcdserverpb_AuthRoleListResponse = try await call(
-            "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .repeatable)
+            "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .retryable)
         return response.roles
     }
 
@@ -97,7 +97,7 @@ extension EtcdClient {
     /// The permissions that a role has.
     public func permissions(of role: String) async throws -> [Permission] {
         let response: Etcdserverpb_AuthRoleGetResponse = try await call(
-            "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = role }, as: .repeatable)
+            "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = role }, as: .retryable)
         return response.perm.map { granted in
             Permission(
                 granted.permType == .read ? .read : granted.permType == .write ? .write : .readWrite,

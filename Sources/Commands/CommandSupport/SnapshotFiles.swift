@@ -98,11 +98,11 @@ package struct StatusOptions: ParsableArguments {
 
     package init() {}
 
-    package func run(writeOut: String, patience: Duration) throws {
+    package func run(writeOut: String, lockTimeout: Duration) throws {
         guard file.count == 1 else { throw CommandFailure(.arguments, "snapshot status requires exactly one argument") }
         let format: OutputFormat = try OutputFormat(named: writeOut)
         let status: SnapshotStatus = try Terminal.withProgress("reading") {
-            try DatabaseFile(file[0], patience: patience).status(progress: $0)
+            try DatabaseFile(file[0], lockTimeout: lockTimeout).status(progress: $0)
         }
         if let warning = DatabaseFile.lagWarning(for: file[0]) { Terminal.note(warning) }
         try format.print([

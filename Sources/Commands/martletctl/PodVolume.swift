@@ -50,7 +50,7 @@ struct PodVolume {
     func requireOwner(_ pod: StatefulSetPod, of stored: StoredIdentity) throws {
         var urls = stored.checkpointedPeerURLs(dataDirectory: directory, on: disk)
         // Fall back to the WAL, which has a newer membership than the backend but takes longer to read.
-        if !urls.contains(pod.peerURL), let member = try? Survivor(directory, walDirectory: nil, patience: .zero) {
+        if !urls.contains(pod.peerURL), let member = try? Survivor(directory, walDirectory: nil, lockTimeout: .zero) {
             urls = member.peerURLs
         }
         if urls.isEmpty, let recorded = try read(ownerPath, limit: Self.longestURL) { urls = [recorded] }

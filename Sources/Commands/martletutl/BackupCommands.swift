@@ -61,7 +61,7 @@ struct Backup: ParsableCommand {
             }
             source.choosesBump = options.bumpRevision == nil
             let settings: MartletOperations.Restore = try options.settings(impliesMark: true)
-            let (point, founded): (BackupRestore.Point, MartletOperations.Restore.Founded) =
+            let (point, newCluster): (BackupRestore.Point, MartletOperations.Restore.NewCluster) =
                 try target.run("restoring") {
                     try source.run(settings, warn: { Terminal.note("warning: \($0)") }, progress: $0)
                 }
@@ -74,30 +74,31 @@ struct Backup: ParsableCommand {
                     "warning: leases with an unknown time to live have got that of the next snapshot: "
                         + "\(point.inferredLeases)")
             }
-            Terminal.print(format == .json ? json(point, founded).text : text(point, founded, settings.dataDirectory))
+            Terminal.print(
+                format == .json ? json(point, newCluster).text : text(point, newCluster, settings.dataDirectory))
         }
 
         private func text(
-            _ point: BackupRestore.Point, _ founded: MartletOperations.Restore.Founded, _ directory: String
+            _ point: BackupRestore.Point, _ newCluster: MartletOperations.Restore.NewCluster, _ directory: String
         ) -> String {
             """
             restored revision \(point.revision) of \(RFC3339.text(milliseconds: point.time)) into \(directory)
             from \(point.history): the snapshot at revision \(point.snapshot.revision), and \(point.changes) changes \
             of cluster \(String(point.clusterID, radix: 16))
-            added member \(founded.member) to cluster \(founded.cluster)
-            """ + (founded.revision.map { ", revision \($0)" } ?? "")
+            added member \(newCluster.member) to cluster \(newCluster.cluster)
+            """ + (newCluster.revision.map { ", revision \($0)" } ?? "")
         }
 
-        private func json(_ point: BackupRestore.Point, _ founded: MartletOperations.Restore.Founded) -> JSON {
+        private func json(_ point: BackupRestore.Point, _ newCluster: MartletOperations.Restore.NewCluster) -> JSON {
             .object([
                 .init("revision", .number("\(point.revision)")),
                 .init("time", .string(RFC3339.text(milliseconds: point.time))),
                 .init("history", .string(point.history)),
                 .init("sourceClusterID", .string(String(point.clusterID, radix: 16))),
                 .init("snapshotRevision", .number("\(point.snapshot.revision)")),
-                .init("changes", .number("\(point.changes)")), .init("memberID", .string(founded.member)),
-                .init("clusterID", .string(founded.cluster)),
-                .init("startRevision", .number("\(founded.revision ?? point.revision)")),
+                .init("changes", .number("\(point.changes)")), .init("memberID", .string(newCluster.member)),
+                .init("clusterID", .string(newCluster.cluster)),
+                .init("startRevision", .number("\(newCluster.revision ?? point.revision)")),
             ])
         }
     }

@@ -46,7 +46,7 @@ struct Check: ParsableCommand {
     }
 
     private func check(snapshot path: String) throws {
-        let file: DatabaseFile = DatabaseFile(path, patience: globals.timeout.duration)
+        let file: DatabaseFile = DatabaseFile(path, lockTimeout: globals.timeout.duration)
         do { try Terminal.withProgress("checking") { try file.check(progress: $0) }.forEach(Terminal.print) } catch {
             Terminal.print("problem: snapshot: \(error)")
             throw CommandFailure(status: 1)

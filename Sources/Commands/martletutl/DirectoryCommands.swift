@@ -12,7 +12,7 @@ struct Defrag: ParsableCommand {
     @OptionGroup var globals: Globals
 
     func run() throws {
-        let file: DatabaseFile = DatabaseFile(inDirectory: dataDir, patience: globals.timeout.duration)
+        let file: DatabaseFile = DatabaseFile(inDirectory: dataDir, lockTimeout: globals.timeout.duration)
         try Terminal.withProgress("defragmenting") { try file.defragment(progress: $0) }
         Terminal.note("finished defragmenting directory \(dataDir)")
     }
@@ -40,7 +40,7 @@ struct Migrate: ParsableCommand {
         guard target >= SemanticVersion(major: 3, minor: 5) else {
             throw CommandFailure(.arguments, "target version \"\(targetVersion)\" not supported. Minimal \"3.5\"")
         }
-        try DatabaseFile(inDirectory: dataDir, patience: globals.timeout.duration)
+        try DatabaseFile(inDirectory: dataDir, lockTimeout: globals.timeout.duration)
             .migrate(to: target, walDirectory: walDir ?? "\(dataDir)/member/wal", force: force).forEach(Terminal.note)
     }
 }
@@ -66,7 +66,7 @@ struct CopyMember: ParsableCommand {
             throw CommandFailure(.unsupported, "--with-v3=false would copy nothing: there is no v2 store")
         }
         try Terminal.withProgress("copying") {
-            try DatabaseFile(inDirectory: dataDir, patience: globals.timeout.duration).clone(
+            try DatabaseFile(inDirectory: dataDir, lockTimeout: globals.timeout.duration).clone(
                 walDirectory: walDir ?? "\(dataDir)/member/wal", to: backupDir, newWALDirectory: backupWalDir,
                 progress: $0)
         }

@@ -13,7 +13,7 @@ struct Snapshot: ParsableCommand {
         @OptionGroup var options: StatusOptions
         @OptionGroup var globals: Globals
 
-        func run() throws { try options.run(writeOut: globals.writeOut, patience: globals.timeout.duration) }
+        func run() throws { try options.run(writeOut: globals.writeOut, lockTimeout: globals.timeout.duration) }
     }
 
     struct Restore: ParsableCommand {
@@ -38,7 +38,7 @@ struct HashKV: ParsableCommand {
 
     func run() throws {
         let format: OutputFormat = try OutputFormat(named: globals.writeOut)
-        let hash: KeyValueHash = try DatabaseFile(file, patience: globals.timeout.duration).hashKV(revision: rev)
+        let hash: KeyValueHash = try DatabaseFile(file, lockTimeout: globals.timeout.duration).hashKV(revision: rev)
         if let warning = DatabaseFile.lagWarning(for: file) { Terminal.note(warning) }
         try format.print([
             .init("hash", "hash", "Hash", hash.hash),

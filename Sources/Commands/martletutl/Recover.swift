@@ -41,7 +41,7 @@ struct Recover: ParsableCommand {
             throw CommandFailure(.arguments, "--bump-revision is no number")
         }
         let survivors: [Survivor] = try paths.map {
-            try Survivor($0, walDirectory: walDir, patience: globals.timeout.duration)
+            try Survivor($0, walDirectory: walDir, lockTimeout: globals.timeout.duration)
         }
         let chosen: Survivor = try Survivor.furthest(of: survivors)
         var recovery: Recovery = Recovery(chosen)

@@ -61,8 +61,8 @@ struct RecoveryReport {
         let log: String = walDirectory.map { " --wal-dir \(SafeText.shellWord($0))" } ?? ""
         let urls: String = SafeText.shellWord(recovery.peerURLs.joined(separator: ","))
         var lines: [String] = [
-            "\nRecovered revision \(outcome.revision)" + (outcome.founded.revision.map { ", bumped to \($0)" } ?? "")
-                + ": member \(outcome.founded.member) of cluster \(outcome.founded.cluster).",
+            "\nRecovered revision \(outcome.revision)" + (outcome.newCluster.revision.map { ", bumped to \($0)" } ?? "")
+                + ": member \(outcome.newCluster.member) of cluster \(outcome.newCluster.cluster).",
             "The old files are in \(outcome.copies.joined(separator: " and ")); remove them when all is well.",
             "\nStart this member with its usual flags, without --force-new-cluster:",
             "  martlet --name \(SafeText.shellWord(recovery.name)) --data-dir \(SafeText.shellWord(chosen.directory))\(log) "
@@ -97,9 +97,9 @@ struct RecoveryReport {
         if let outcome {
             members += [
                 .init("revision", .number("\(outcome.revision)")),
-                .init("startRevision", .number("\(outcome.founded.revision ?? outcome.revision)")),
-                .init("memberID", .string(outcome.founded.member)),
-                .init("clusterID", .string(outcome.founded.cluster)),
+                .init("startRevision", .number("\(outcome.newCluster.revision ?? outcome.revision)")),
+                .init("memberID", .string(outcome.newCluster.member)),
+                .init("clusterID", .string(outcome.newCluster.cluster)),
                 .init("copies", .array(outcome.copies.map(JSON.string))),
             ]
         }

@@ -99,7 +99,7 @@ struct RestoreJob {
             return try BackupListing(of: source, verifying: false).stretches.last { $0.clusterID == made.cluster }?
                 .history
         }
-        let first: Int64 = try DatabaseFile(inDirectory: staging, patience: .zero).status().revision
-        return try source.lines().last { $0.lastRevision >= first }?.name
+        let first: Int64 = try DatabaseFile(inDirectory: staging, lockTimeout: .zero).status().revision
+        return try source.timelines().last { $0.lastRevision >= first }?.name
     }
 }

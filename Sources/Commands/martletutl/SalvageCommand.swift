@@ -28,7 +28,7 @@ struct SalvageCommand: ParsableCommand {
         let isDirectory: Bool = (try? LinuxDisk().list(source)) != nil
         let path: String = isDirectory ? "\(source)/member/snap/db" : source
         let report: SalvageReport = try Salvage(
-            DatabaseFile(path, patience: globals.timeout.duration),
+            DatabaseFile(path, lockTimeout: globals.timeout.duration),
             walDirectory: walDir ?? DatabaseFile.logDirectory(beside: path), to: snapshot
         ).run()
         (report.losses.flatMap(Self.lines) + Self.consequences(of: report)).forEach(Terminal.print)

@@ -76,12 +76,12 @@ public final class Applier {
     ) throws(ApplyError) -> AppliedEntry {
         precondition(entry.type == .normal, "entry \(entry.index) is a configuration change")
         guard entry.index > backend.consistentIndex else { return .nothing }
-        backend.beginEffects(of: entry.index) { [store] in
+        backend.beginChecksumming(of: entry.index) { [store] in
             [store.currentRevision, store.compactRevision, Int64(store.liveKeyCount)]
         }
         let applied =
             entry.data.isEmpty ? .nothing : try execute(entry, header: header, &budget, isAwaited, into: &out)
-        backend.endEffects()
+        backend.endChecksumming()
         if !applied.isUnfinished, !has(.storeIndexLate) || entry.index.rawValue % 8 == 0 {
             backend.setConsistentIndex(entry.index, term: entry.term)
         }

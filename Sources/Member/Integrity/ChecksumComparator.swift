@@ -9,12 +9,12 @@ public struct PeerChecksums: Sendable, Equatable {
     /// Whether the member is in quarantine because its data differ, or has a damaged database file.
     public var isQuarantined: Bool
     /// The member's completed checksums, each for one range of log entries, ordered by index.
-    public var windows: [ApplyChecksum.Window]
+    public var intervals: [ApplyChecksum.Interval]
 
-    public init(origin: LogIndex = .zero, isQuarantined: Bool = false, windows: [ApplyChecksum.Window] = []) {
+    public init(origin: LogIndex = .zero, isQuarantined: Bool = false, intervals: [ApplyChecksum.Interval] = []) {
         self.origin = origin
         self.isQuarantined = isQuarantined
-        self.windows = windows
+        self.intervals = intervals
     }
 }
 
@@ -31,7 +31,7 @@ package struct ChecksumComparator: Sendable {
     /// The number of times that this member's checksums were compared with a peer's.
     package private(set) var comparisons: UInt64 = 0
     /// The index of the newest checksum, and the quarantine state, that this member last sent to the others.
-    private var lastSent: (window: LogIndex?, isQuarantined: Bool) = (nil, false)
+    private var lastSent: (interval: LogIndex?, isQuarantined: Bool) = (nil, false)
     /// Whether the others must still be notified that this member's state was replaced.
     private var hasStartedOver = false
     private var hasUncomparedReports = false
@@ -49,7 +49,7 @@ package struct ChecksumComparator: Sendable {
     mutating func record(_ report: PeerChecksums, of member: MemberID) {
         latest.removeAll { $0.member == member }
         var report = report
-        report.windows = report.windows.suffix(ApplyChecksum.remembered)
+        report.intervals = report.intervals.suffix(ApplyChecksum.remembered)
         latest.insert((member, report), at: latest.firstIndex { $0.member > member } ?? latest.endIndex)
         assert(latest.count { $0.member == member } == 1, "two records of member \(member)")
         assert(zip(latest, latest.dropFirst()).allSatisfy { $0.member < $1.member }, "records out of order")
@@ -58,9 +58,9 @@ package struct ChecksumComparator: Sendable {
 
     /// Discards the checksums received from a member, and the record of agreement with it.
     mutating func forget(_ member: MemberID) {
-        if let i = latest.firstIndex(where: { $0.member == member }) { latest[i].report.windows = [] }
+        if let i = latest.firstIndex(where: { $0.member == member }) { latest[i].report.intervals = [] }
         agreed.removeAll { $0.member == member }
-        assert(latest.allSatisfy { $0.member != member || $0.report.windows.isEmpty }, "\(member) is not forgotten")
+        assert(latest.allSatisfy { $0.member != member || $0.report.intervals.isEmpty }, "\(member) is not forgotten")
     }
 
     /// Forgets all agreement with other members, because this member's state was replaced by a copy as of index
@@ -72,11 +72,11 @@ package struct ChecksumComparator: Sendable {
     }
 
     /// Whether ``update(_:isQuarantined:)`` has anything to send or to compare. O(1).
-    func needsUpdate(_ own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
+    func needsUpdate(_ own: [ApplyChecksum.Interval], isQuarantined: Bool) -> Bool {
         hasUncomparedReports || isNew(own, isQuarantined: isQuarantined)
     }
 
-    private func isNew(_ own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
+    private func isNew(_ own: [ApplyChecksum.Interval], isQuarantined: Bool) -> Bool {
         hasStartedOver || (own.last?.index, isQuarantined) != lastSent
     }
 
@@ -87,7 +87,7 @@ package struct ChecksumComparator: Sendable {
     /// - Returns: whether `own` or `isQuarantined` has changed and must be sent to the other members, and the
     ///   divergences found, ordered by member.
     mutating func update(
-        _ own: [ApplyChecksum.Window], isQuarantined: Bool
+        _ own: [ApplyChecksum.Interval], isQuarantined: Bool
     ) -> (isNew: Bool, divergences: [Divergence]) {
         let isNew = isNew(own, isQuarantined: isQuarantined)
         guard isNew || hasUncomparedReports else { return (false, []) }
@@ -95,11 +95,11 @@ package struct ChecksumComparator: Sendable {
         lastSent = (own.last?.index, isQuarantined)
         hasStartedOver = false
         hasUncomparedReports = false
-        return (isNew, latest.compactMap { compare(own, $0.report.windows, of: $0.member) })
+        return (isNew, latest.compactMap { compare(own, $0.report.intervals, of: $0.member) })
     }
 
     private mutating func compare(
-        _ own: [ApplyChecksum.Window], _ others: [ApplyChecksum.Window], of member: MemberID
+        _ own: [ApplyChecksum.Interval], _ others: [ApplyChecksum.Interval], of member: MemberID
     ) -> Divergence? {
         switch ApplyChecksum.compare(own, others) {
         case .unknown: return nil
@@ -114,7 +114,7 @@ package struct ChecksumComparator: Sendable {
             guard let local = own.first(where: { $0.index == index }),
                 let remote = others.first(where: { $0.index == index })
             else { preconditionFailure("windows differ at \(index), which is not among them") }
-            let through = own.last { window in window.index < index && others.contains(window) }?.index
+            let through = own.last { interval in interval.index < index && others.contains(interval) }?.index
             return Divergence(
                 member: member, local: local, remote: remote,
                 agreedThrough: through ?? agreed.first { $0.member == member }?.through)
@@ -132,9 +132,9 @@ package struct ChecksumComparator: Sendable {
         at index: LogIndex, own: PeerChecksums, localID: MemberID, memberCount: Int
     ) -> (majority: [MemberID], minority: [MemberID])? {
         assert(latest.allSatisfy { $0.member != localID }, "this member is among its peers")
-        func hash(_ report: PeerChecksums) -> UInt32? { report.windows.first { $0.index == index }?.hash }
+        func hash(_ report: PeerChecksums) -> UInt32? { report.intervals.first { $0.index == index }?.hash }
         func agree(_ a: PeerChecksums, _ b: PeerChecksums) -> Bool {
-            if case .agree = ApplyChecksum.compare(a.windows, b.windows) { true } else { false }
+            if case .agree = ApplyChecksum.compare(a.intervals, b.intervals) { true } else { false }
         }
         let known = (latest + [(member: localID, report: own)]).filter { hash($0.report) != nil }
         let witnesses = known.filter { !$0.report.isQuarantined }

@@ -34,7 +34,7 @@ struct ComparisonSchedule: Sendable {
         var kind: Kind
         var stage: Stage
         /// This member's own hash, or nil until it has been computed.
-        var own: CorruptionCheck.Own?
+        var own: CorruptionCheck.LocalHash?
         var answers: [PeerHash] = []
         /// The deadline for the peers' responses or for the read index. Hashing the local store has no deadline.
         var deadline: Instant

@@ -21,7 +21,7 @@ package enum CorruptionCheck {
     }
 
     /// A member's own hash, and the state in which it was computed.
-    package struct Own: Sendable, Equatable {
+    package struct LocalHash: Sendable, Equatable {
         package var member: MemberID
         package var hash: KeyValueHash
         /// The applied index at the time when the hashed revision was the store's newest.
@@ -40,7 +40,7 @@ package enum CorruptionCheck {
 
     /// Groups the members by their hash. Leaves out peers in quarantine, and peers whose compaction revision differs
     /// from this member's. The groups, and the members in each, are ordered by member ID.
-    private static func groups(_ own: Own, _ answers: [PeerHash]) -> [(hash: UInt32, members: [MemberID])] {
+    private static func groups(_ own: LocalHash, _ answers: [PeerHash]) -> [(hash: UInt32, members: [MemberID])] {
         var groups = [(hash: own.hash.hash, members: [own.member])]
         for answer in answers where !answer.isQuarantined {
             guard let hash = answer.hash, hash.compactRevision == own.hash.compactRevision else { continue }
@@ -56,7 +56,7 @@ package enum CorruptionCheck {
     /// Returns the quorum of members that share one hash, and a finding for each member with another hash. Returns nil
     /// if no quorum shares a hash.
     private static func vote(
-        _ own: Own, _ answers: [PeerHash], members: Int
+        _ own: LocalHash, _ answers: [PeerHash], members: Int
     ) -> (majority: [MemberID], minority: [Finding])? {
         let groups = groups(own, answers)
         guard let majority = groups.first(where: { $0.members.count >= quorum(of: members) }) else { return nil }
@@ -87,7 +87,7 @@ package enum CorruptionCheck {
     ///   - members: the number of members of the cluster, this one included.
     /// - Returns: every member that a quorum proves wrong; without such proof, only the first suspected member.
     package static func periodic(
-        _ own: Own, later: Own, _ answers: [PeerHash], members: Int
+        _ own: LocalHash, later: LocalHash, _ answers: [PeerHash], members: Int
     ) -> [Finding] {
         if later.revision == own.revision, later.hash.compactRevision == own.hash.compactRevision,
             later.hash.hash != own.hash.hash
@@ -139,7 +139,7 @@ package enum CorruptionCheck {
 
     /// Performs the leader's check of the hashes that the members recorded for one compaction.
     package static func compaction(
-        _ own: Own, _ answers: [PeerHash], members: Int
+        _ own: LocalHash, _ answers: [PeerHash], members: Int
     ) -> CompactionVerdict {
         let groups = groups(own, answers)
         let compared = groups.reduce(0) { $0 + $1.members.count }
@@ -169,7 +169,7 @@ package enum CorruptionCheck {
     /// different hash. So two members with the same wrong data do not outvote the third, and a cluster whose members
     /// are all in quarantine can serve again.
     package static func own(
-        _ own: Own, _ answers: [PeerHash], members: Int, isQuarantined: Bool = false
+        _ own: LocalHash, _ answers: [PeerHash], members: Int, isQuarantined: Bool = false
     ) -> OwnVerdict {
         let comparable: [PeerHash] = answers.filter { $0.hash?.compactRevision == own.hash.compactRevision }
         let equal: [PeerHash] = comparable.filter { $0.hash?.hash == own.hash.hash }

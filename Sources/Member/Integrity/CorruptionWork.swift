@@ -1,7 +1,7 @@
 public import Base
 
 /// The result when a member compares itself with the others on request.
-public enum SelfFinding: String, Sendable {
+public enum SelfCheckResult: String, Sendable {
     /// A quorum has other data: the member stops serving clients.
     case quarantined
     /// A quorum, the member included, has the same data.
@@ -21,7 +21,7 @@ public enum CorruptionWork: Sendable, Equatable {
     /// `CorruptionReport.databaseFetched`.
     case fetchDatabase(from: [MemberID])
     /// Sends the result of this member's self-check to the peer that caused `CorruptionReport.divergenceReported`.
-    case answerDivergenceReport(number: UInt64, SelfFinding)
+    case answerDivergenceReport(number: UInt64, SelfCheckResult)
 }
 
 /// The events that the network delivers to a member during a comparison or repair of its data.
@@ -31,7 +31,7 @@ public enum CorruptionReport: Sendable {
     /// Another member reports that this one's data differ. The response has the same number.
     case divergenceReported(number: UInt64)
     /// The result of the self-check that this member asked a peer to make; nil if the peer did not respond.
-    case divergenceReportAnswered(MemberID, SelfFinding?)
+    case divergenceReportAnswered(MemberID, SelfCheckResult?)
     /// The download of another member's database has ended. The file is in raft's snapshot directory, and its name
     /// begins with `tmp`, so that a restart removes it.
     case databaseFetched(Result<String, Failure>)

@@ -4,18 +4,18 @@ package import MartletBackend
 // Compares this member's apply checksums with those of its peers. See docs/internals/member.md.
 extension DataIntegrity {
     /// Whether ``compareChecksums(_:_:)`` has anything to do. O(1): called in each iteration.
-    package func needsComparison(of own: [ApplyChecksum.Window], isQuarantined: Bool) -> Bool {
+    package func needsComparison(of own: [ApplyChecksum.Interval], isQuarantined: Bool) -> Bool {
         checksums.needsUpdate(own, isQuarantined: isQuarantined || damage != nil)
     }
 
     /// Sends new checksums to the peers, and compares when either side has new ones.
     /// - Parameter own: this member's completed checksums, ordered by index.
-    package mutating func compareChecksums(_ own: [ApplyChecksum.Window], _ step: inout IntegrityStep) {
+    package mutating func compareChecksums(_ own: [ApplyChecksum.Interval], _ step: inout IntegrityStep) {
         // A member with a damaged file reports itself as quarantined even while it serves, so that its peers do not
         // rely on it.
         let isQuarantined = step.quarantine != nil || damage != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
-        let report = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, windows: own)
+        let report = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, intervals: own)
         if update.isNew { step.decide(.sendChecksums(report)) }
         for found in update.divergences {
             noteDivergence(found, &step)
@@ -43,7 +43,7 @@ extension DataIntegrity {
                     "its entries up to \(index) had other effects than on \(vote.majority.count) of \(count) members",
                     .effects, healthy: vote.majority, &step)
             } else {
-                suspectSelf(step)
+                scheduleSelfCheck(step)
             }
         }
     }
@@ -55,7 +55,7 @@ extension DataIntegrity {
         guard records.insert(found) else { return }
         divergencesFound += 1
         step.decide(.log(.diverged(found)))
-        suspectSelf(step)
+        scheduleSelfCheck(step)
     }
 
     /// Clears the divergence from a peer whose state has been replaced, or that has left the cluster.

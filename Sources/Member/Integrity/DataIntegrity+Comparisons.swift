@@ -51,7 +51,7 @@ extension DataIntegrity {
 
     /// A CORRUPT alarm, whichever member it names, makes each member check itself.
     private mutating func checkAlarms(_ step: IntegrityStep) {
-        if step.isAlarmRaised, !schedule.hasSeenAlarm { suspectSelf(step) }
+        if step.isAlarmRaised, !schedule.hasSeenAlarm { scheduleSelfCheck(step) }
         schedule.hasSeenAlarm = step.isAlarmRaised
     }
 
@@ -63,7 +63,7 @@ extension DataIntegrity {
     }
 
     /// Schedules an immediate comparison of this member with its peers, because its data may differ.
-    package mutating func suspectSelf(_ step: IntegrityStep) {
+    package mutating func scheduleSelfCheck(_ step: IntegrityStep) {
         schedule.attemptsLeft = ComparisonSchedule.attempts
         if schedule.nextOwn.map({ $0 > step.now }) ?? true { schedule.nextOwn = step.now }
         assert(schedule.nextOwn.map { $0 <= step.now } ?? false, "the comparison is not due")
@@ -74,7 +74,7 @@ extension DataIntegrity {
         schedule.lastNumber += 1
         comparisonsBegun += 1
         schedule.round = ComparisonSchedule.Round(
-            number: schedule.lastNumber, kind: kind, stage: .hashing, deadline: step.requestLimit,
+            number: schedule.lastNumber, kind: kind, stage: .hashing, deadline: step.requestDeadline,
             applied: step.storeIndex)
         step.decide(.hashStore)
     }
@@ -85,7 +85,7 @@ extension DataIntegrity {
         guard let hash else { return endRound(&step) }
         guard var round = schedule.round else { return }
         assert(round.stage == .hashing || round.stage == .hashingAgain, "a hash that was not requested")
-        let own = CorruptionCheck.Own(step.localID, hash, applied: round.applied)
+        let own = CorruptionCheck.LocalHash(step.localID, hash, applied: round.applied)
         if round.stage == .hashingAgain { return evaluate(round, later: own, &step) }
         round.own = own
         ask(round, &step)
@@ -97,7 +97,7 @@ extension DataIntegrity {
         schedule.round?.stage = .asking
         // The round's deadline is later than the timeout of its requests, so that one silent peer does not void the
         // answers of the others.
-        schedule.round?.deadline = step.requestLimit + step.reading * 2
+        schedule.round?.deadline = step.requestDeadline + step.reading * 2
         step.decide(.send(.askHashes(number: round.number, revision: own.hash.revision, reading: step.reading)))
     }
 
@@ -107,7 +107,7 @@ extension DataIntegrity {
         case .hashes(let number, let answers): compare(answers, number, &step)
         case .divergenceReported(let number):
             schedule.awaitingResult.append(number)
-            if schedule.awaitingResult.count == 1 { suspectSelf(step) }
+            if schedule.awaitingResult.count == 1 { scheduleSelfCheck(step) }
         case .databaseFetched(let result): databaseFetched(result, &step)
         case .divergenceReportAnswered(let member, let finding): divergenceReportAnswered(member, finding, &step)
         }
@@ -120,7 +120,7 @@ extension DataIntegrity {
         switch round.kind {
         case .periodic:
             round.stage = .answered
-            round.deadline = step.requestLimit
+            round.deadline = step.requestDeadline
             schedule.round = round
             step.decide(.confirmLeadership)
         case .compaction(let older): evaluate(round, own, older, &step)
@@ -150,7 +150,7 @@ extension DataIntegrity {
     // MARK: Verdicts
 
     private mutating func evaluate(
-        _ round: ComparisonSchedule.Round, later: CorruptionCheck.Own, _ step: inout IntegrityStep
+        _ round: ComparisonSchedule.Round, later: CorruptionCheck.LocalHash, _ step: inout IntegrityStep
     ) {
         schedule.round = nil
         guard let own = round.own, step.isLeader else { return }
@@ -174,14 +174,15 @@ extension DataIntegrity {
         assert(schedule.round == nil, "two comparisons at once")
         schedule.lastNumber += 1
         var round = ComparisonSchedule.Round(
-            number: schedule.lastNumber, kind: .compaction(older: older), stage: .asking, deadline: step.requestLimit,
+            number: schedule.lastNumber, kind: .compaction(older: older), stage: .asking,
+            deadline: step.requestDeadline,
             applied: step.storeIndex)
-        round.own = CorruptionCheck.Own(step.localID, record, applied: step.storeIndex)
+        round.own = CorruptionCheck.LocalHash(step.localID, record, applied: step.storeIndex)
         ask(round, &step)
     }
 
     private mutating func evaluate(
-        _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.Own, _ older: [KeyValueHash],
+        _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.LocalHash, _ older: [KeyValueHash],
         _ step: inout IntegrityStep
     ) {
         schedule.round = nil
@@ -200,7 +201,7 @@ extension DataIntegrity {
     }
 
     private mutating func evaluateSelfCheck(
-        _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.Own, _ step: inout IntegrityStep
+        _ round: ComparisonSchedule.Round, _ own: CorruptionCheck.LocalHash, _ step: inout IntegrityStep
     ) {
         assert(own.member == step.localID, "a member judges itself by its own hash")
         schedule.round = nil
@@ -216,7 +217,7 @@ extension DataIntegrity {
         }
     }
 
-    private mutating func selfCheckEnded(_ finding: SelfFinding, _ step: inout IntegrityStep) {
+    private mutating func selfCheckEnded(_ finding: SelfCheckResult, _ step: inout IntegrityStep) {
         assert(schedule.round == nil, "the result of a comparison that continues")
         schedule.attemptsLeft -= schedule.attemptsLeft > 0 ? 1 : 0
         if finding == .unknown, schedule.attemptsLeft > 0 {
@@ -257,7 +258,7 @@ extension DataIntegrity {
     }
 
     private mutating func divergenceReportAnswered(
-        _ member: MemberID, _ finding: SelfFinding?, _ step: inout IntegrityStep
+        _ member: MemberID, _ finding: SelfCheckResult?, _ step: inout IntegrityStep
     ) {
         guard let i = schedule.reported.firstIndex(of: member) else { return }
         schedule.reported.remove(at: i)

@@ -7,14 +7,14 @@ public struct Divergence: Sendable, Equatable {
     public var member: MemberID
     /// This member's checksum of the range of entries in which the two members differ. The cause is in that range or
     /// before it.
-    public var local: ApplyChecksum.Window
+    public var local: ApplyChecksum.Interval
     /// The other member's checksum of the same range of entries.
-    public var remote: ApplyChecksum.Window
+    public var remote: ApplyChecksum.Interval
     /// The last entry up to which the two members were found to agree; nil if there is none.
     public var agreedThrough: LogIndex?
 
     public init(
-        member: MemberID, local: ApplyChecksum.Window, remote: ApplyChecksum.Window, agreedThrough: LogIndex? = nil
+        member: MemberID, local: ApplyChecksum.Interval, remote: ApplyChecksum.Interval, agreedThrough: LogIndex? = nil
     ) {
         precondition(local.index == remote.index && local.hash != remote.hash, "no difference")
         self.member = member

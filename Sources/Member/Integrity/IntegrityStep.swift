@@ -8,7 +8,7 @@ package struct IntegrityStep: Sendable {
     package let localID: MemberID
     package let now: Instant
     /// The deadline of a request that is sent to a peer now.
-    package var requestLimit: Instant
+    package var requestDeadline: Instant
     /// How much longer a peer may take if it has to read its whole store.
     package var reading: Duration = .zero
     package var isLeader = false
@@ -30,11 +30,11 @@ package struct IntegrityStep: Sendable {
     /// The actions that the caller must carry out in this order, before the next event.
     package private(set) var decisions: [IntegrityDecision] = []
 
-    package init(localID: MemberID, now: Instant, requestLimit: Instant, quarantine: Quarantine?) {
-        assert(requestLimit >= now, "a request of \(now) would end at \(requestLimit)")
+    package init(localID: MemberID, now: Instant, requestDeadline: Instant, quarantine: Quarantine?) {
+        assert(requestDeadline >= now, "a request of \(now) would end at \(requestDeadline)")
         self.localID = localID
         self.now = now
-        self.requestLimit = requestLimit
+        self.requestDeadline = requestDeadline
         self.quarantine = quarantine
     }
 

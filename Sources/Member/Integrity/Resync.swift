@@ -69,7 +69,7 @@ extension DataIntegrity {
             guard step.now >= until, !files.isReceivingSnapshot, !files.isTakingSnapshot, step.hasLeader else { return }
             resync = .idle(until: step.now + Self.resyncInterval)
             // After a restart it is not known which members are right.
-            guard let healthy = quarantine.healthy else { return suspectSelf(step) }
+            guard let healthy = quarantine.healthy else { return scheduleSelfCheck(step) }
             guard !healthy.isEmpty else {
                 return giveUpResync("none of the members that are right can give its database", &step)
             }
@@ -144,6 +144,6 @@ extension DataIntegrity {
         // If the peers do not confirm this copy, the member must find out again who is right before it fetches another.
         step.quarantine?.healthy = nil
         hasResynchronised = true
-        suspectSelf(step)
+        scheduleSelfCheck(step)
     }
 }

@@ -43,7 +43,9 @@ struct InheritedLeases: Sendable {
         }
         guard let next = sorted.popMin(), let lease = self[next.lease] else { return nil }
         let time: Instant = max(next.time, earliest)
-        if leases.count >= LessorLimits.crowd { earliest = time + Duration.seconds(1) / LessorLimits.endsPerSecond }
+        if leases.count >= LessorLimits.spreadThreshold {
+            earliest = time + Duration.seconds(1) / LessorLimits.expiriesPerSecond
+        }
         return (lease, time)
     }
 }

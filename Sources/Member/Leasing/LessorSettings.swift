@@ -26,10 +26,10 @@ public enum LessorLimits {
     package static let revocationsAtOnce: Int = 500
     /// A revocation that has not been applied after this time is proposed again.
     public static let revocationRetry: Duration = .seconds(3)
-    /// The most leases that a new leader lets expire in one second, if it inherits at least `crowd` leases.
-    public static let endsPerSecond = 750
+    /// The most leases that a new leader lets expire in one second, if it inherits at least `spreadThreshold` leases.
+    public static let expiriesPerSecond = 750
     /// The number of inherited leases from which a new leader spreads out their expiry.
-    public static let crowd = 1000
+    public static let spreadThreshold = 1000
     /// The longest TTL in seconds. A grant with a longer TTL is refused, and a stored lease is cut down to it.
     public static let maximumTTL: Int64 = 9_000_000_000
     public static let checkpointInterval: Duration = .seconds(300)

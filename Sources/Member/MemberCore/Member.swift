@@ -262,7 +262,7 @@ package final class Member {
                 context)
         }
         leases.continuePromotion(context)
-        let scan: SurveyFetch? = reserve?.scan(context)
+        let scan: ScanPrefetch? = reserve?.scan(context)
         integrity.computeHashes(context)
         refuseClientsInQuarantine()
         leases.continueLists(context)

@@ -22,7 +22,7 @@ public struct MemberConfiguration: Sendable {
     /// The client URLs that the member publishes to the cluster (`--advertise-client-urls`).
     public var clientURLs = ["http://localhost:2379"]
     /// The names and peer URLs of the members that bootstrap the cluster (`--initial-cluster`). A name may repeat.
-    public var initialCluster = [FoundingMember(name: "default", peerURL: "http://localhost:2380")]
+    public var initialCluster = [InitialMember(name: "default", peerURL: "http://localhost:2380")]
     /// The token that distinguishes this cluster from others at bootstrap (`--initial-cluster-token`).
     public var initialClusterToken = "etcd-cluster"
     /// A map from URLs to the same URLs with their host names resolved, so that both spellings can be compared. A URL
@@ -84,8 +84,8 @@ public struct MemberConfiguration: Sendable {
     package var plannedRangeRows: Int?
     /// Whether to treat every row as missing from the page cache. Tests set it, because their disks are in memory.
     package var fetchesAllRows: Bool = false
-    /// The write budget: the bytes of writes that may be in flight; see ``ChangeWindow``. Tests lower it.
-    package var changeWindowBytes: Int = 2 << 20
+    /// The write budget: the bytes of writes that may be in flight; see ``WriteBudget``. Tests lower it.
+    package var writeBudgetBytes: Int = 2 << 20
     /// The numbers of WAL files and snapshot files to keep (`--max-wals`, `--max-snapshots`); 0 keeps all.
     public var maxWALs = 5
     public var maxSnapshots = 5
@@ -256,7 +256,7 @@ public struct JoinedCluster: Sendable, Equatable {
 }
 
 /// One `name=URL` pair of `--initial-cluster`.
-public struct FoundingMember: Sendable, Equatable {
+public struct InitialMember: Sendable, Equatable {
     public var name: String
     public var peerURL: String
 
@@ -309,7 +309,7 @@ public enum MemberLimits {
     package static let awaitedPinDuration: Duration = .seconds(30)
     /// The time that a sink has, once a response's pin is revoked, to begin buffering the rest of the response, and
     /// then to request each further part.
-    package static let recallDuration: Duration = .seconds(2)
+    package static let pinRevocationTimeout: Duration = .seconds(2)
     /// The maximum number of ranges that other threads read at once. The member reads any further ranges itself.
     package static let rangePlans: Int = 64
 }

@@ -86,9 +86,9 @@ package struct BackendWriter {
                 report(.failed(error as? MemberError ?? MemberError(.disk, "cannot write the backend: \(error)")))
                 return nil
             }
-            if installer.configuration.walDirectory == nil, pipeline.lendRoom() { continue }
+            if installer.configuration.walDirectory == nil, pipeline.releaseSpareSpace() { continue }
             report(.failed(lack))
-            guard !hasFreedSpace, installer.configuration.walDirectory == nil, pipeline.makeRoom() else {
+            guard !hasFreedSpace, installer.configuration.walDirectory == nil, pipeline.freeSegment() else {
                 copyForClients(report)
                 return clock.now() + DiskSpace.retryInterval
             }
@@ -142,7 +142,7 @@ package struct BackendWriter {
             var completion = BackendCompletion(result: result, seconds: (clock.now() - start).inSeconds)
             let readers = slot.file.longReaders(holding: 0)
             completion.openReaders = readers.count
-            completion.longReaders = readers.filter { $0.heldBytes >= MemberLimits.reportedReaderBytes }
+            completion.longReaders = readers.filter { $0.pinnedBytes >= MemberLimits.reportedReaderBytes }
             report(.committed(completion))
             defragmenter.committed(changes)
             installer.received.release(behind: slot.file)

@@ -38,7 +38,7 @@ public struct BootstrappedMember {
     /// - Returns: the reason; nil if nothing is proven.
     public func quarantine(_ own: MemberHash, by answers: [PeerHash]) -> String? {
         let hash = KeyValueHash(hash: own.hash, compactRevision: own.compactRevision, revision: own.newestRevision)
-        let standing = CorruptionCheck.Own(memberID, hash, applied: restored.applier.backend.consistentIndex)
+        let standing = CorruptionCheck.LocalHash(memberID, hash, applied: restored.applier.backend.consistentIndex)
         guard
             case .divergent(let reason, _) = CorruptionCheck.own(standing, answers, members: otherMembers.count + 1)
         else { return nil }

@@ -16,7 +16,7 @@ extension Bootstrapper {
                     + "it must be the same on every member")
         }
         try configuration.validateInitialCluster(joins: true)
-        let configured = configuration.foundingMembers()
+        let configured = configuration.initialMembers()
         guard configured.count == joining.members.count else {
             throw MemberError(
                 .configuration, "error validating peerURLs \(describe(joining)): member count is unequal")

@@ -84,8 +84,9 @@ extension Bootstrapper {
     /// Bootstraps raft again for a member that stopped after it had created its WAL but before it had written its first
     /// entry.
     private mutating func repeatBootstrap(_ log: WALMetadata) throws(MemberError) -> RawNode<MemoryStorage> {
-        let members = configuration.foundingMembers()
-        if members.contains(where: { $0.id == log.memberID }), ClusterID(foundedBy: members.map(\.id)) == log.clusterID
+        let members = configuration.initialMembers()
+        if members.contains(where: { $0.id == log.memberID }),
+            ClusterID(initialMembers: members.map(\.id)) == log.clusterID
         {
             return try bootstrap(try initialCluster())
         }
@@ -96,7 +97,7 @@ extension Bootstrapper {
                 .warn, "the log has no entries, and the configuration founds another member; waiting for a leader",
                 [
                     "dir": walDirectory, "local-member-id": "\(log.memberID)", "cluster-id": "\(log.clusterID)",
-                    "configured-cluster-id": "\(ClusterID(foundedBy: members.map(\.id)))",
+                    "configured-cluster-id": "\(ClusterID(initialMembers: members.map(\.id)))",
                 ]))
         return try blankNode(RaftCluster(id: log.clusterID, localID: log.memberID))
     }

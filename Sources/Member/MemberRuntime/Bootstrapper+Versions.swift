@@ -26,7 +26,7 @@ struct DirectoryVersion: Equatable {
         // A leader sets the `undecided` version while an initial member has not reported its own. That value says
         // nothing about the directory's age.
         if cluster == ServerVersion.undecided { cluster = nil }
-        isBootstrappedByMartlet = schema.founder != nil
+        isBootstrappedByMartlet = schema.creatorVersion != nil
         if let text = schema.storageVersion {
             storage = try SemanticVersion(parsing: text)
         } else if schema.hasTerm {

@@ -208,11 +208,11 @@ package struct Bootstrapper {
     func initialCluster() throws(MemberError) -> RaftCluster {
         if let joining = configuration.joining { return try joinedCluster(joining) }
         try configuration.validateInitialCluster(joins: false)
-        let members = configuration.foundingMembers()
+        let members = configuration.initialMembers()
         guard let local = members.first(where: { $0.name == configuration.name }) else {
             preconditionFailure("validated, and \(configuration.name) is not in the initial cluster")
         }
-        return RaftCluster(id: ClusterID(foundedBy: members.map(\.id)), localID: local.id)
+        return RaftCluster(id: ClusterID(initialMembers: members.map(\.id)), localID: local.id)
     }
 
     func list(_ urls: [String]) -> String { urls.joined(separator: ",") }
@@ -221,7 +221,7 @@ package struct Bootstrapper {
     /// that joins.
     func bootstrap(_ cluster: RaftCluster) throws(MemberError) -> RawNode<MemoryStorage> {
         if configuration.joining != nil { return try blankNode(cluster) }
-        let peers = configuration.foundingMembers().sorted { $0.id < $1.id }.map {
+        let peers = configuration.initialMembers().sorted { $0.id < $1.id }.map {
             FoundingPeer(id: $0.id, context: Array($0.json.text.utf8))
         }
         do {
@@ -300,9 +300,9 @@ package struct Bootstrapper {
         } catch {
             throw MemberError(.corruption, "failed to open database: \(error); \(Self.remedyForDamage)")
         }
-        if let notice = file.notice {
+        if let openWarning = file.openWarning {
             lines.append(
-                LogLine(.warn, "the backend file was damaged and could be used all the same", ["reason": notice]))
+                LogLine(.warn, "the backend file was damaged and could be used all the same", ["reason": openWarning]))
         }
         lines.append(
             LogLine(

@@ -44,7 +44,7 @@ extension MemberConfiguration {
                 .configuration,
                 "--initial-cluster has \(missing) but missing from --initial-advertise-peer-urls=\(advertised)")
         }
-        let own = described(listed.map { FoundingMember(name: name, peerURL: $0) })
+        let own = described(listed.map { InitialMember(name: name, peerURL: $0) })
         let notListed = peerURLs.filter { !listed.contains($0) }
         if !notListed.isEmpty {
             throw MemberError(
@@ -67,18 +67,18 @@ extension MemberConfiguration {
         return resolvedURLs[url] ?? url
     }
 
-    private func described(_ members: [FoundingMember]) -> String {
+    private func described(_ members: [InitialMember]) -> String {
         members.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
     }
 
     /// The ID that this member has in the cluster that `initialCluster` and the token describe.
     /// - Throws: `.configuration` when it is not in the list.
-    public func foundingID() throws(MemberError) -> MemberID {
+    public func initialMemberID() throws(MemberError) -> MemberID {
         MemberID(peerURLs: try localURLs(), token: initialClusterToken)
     }
 
     /// The members in `initialCluster`: pairs with the same name are one member.
-    package func foundingMembers() -> [ClusterMember] {
+    package func initialMembers() -> [ClusterMember] {
         var urls: [(name: String, urls: [String])] = []
         for pair in initialCluster {
             if let i = urls.firstIndex(where: { $0.name == pair.name }) {

@@ -119,22 +119,22 @@ final class MemberDriver {
             }
         }
         let start = clock.now()
-        var effects = core.iterate(&events, now: start)
+        var output = core.iterate(&events, now: start)
         serving.set(core.state)
         let duration = clock.now() - start
         core.worked(for: duration)
-        if effects.hasApplied { core.applied(in: duration) }
-        let next = effects.wakeAt
-        if isLeaving && (effects.hasLeft || effects.failure != nil || hasFailed) {
+        if output.hasApplied { core.applied(in: duration) }
+        let next = output.wakeAt
+        if isLeaving && (output.hasLeft || output.failure != nil || hasFailed) {
             isLeaving = false
             onLeft()
         }
         if hasFailed {
             // After a failure only the responses are delivered.
-            for (sink, response) in effects.responses { sinks[sink].deliver(response) }
+            for (sink, response) in output.responses { sinks[sink].deliver(response) }
             return nil
         }
-        carryOut(&effects, load)
+        carryOut(&output, load)
         return next
     }
 
@@ -147,39 +147,39 @@ final class MemberDriver {
     }
 
     /// Processes the member's output, and moves the work for the peers out of it.
-    private func carryOut(_ effects: inout MemberOutput, _ load: CallerLoad) {
-        if let network, !effects.peers.isEmpty {
+    private func carryOut(_ output: inout MemberOutput, _ load: CallerLoad) {
+        if let network, !output.peers.isEmpty {
             var work = PeerWork()
-            swap(&work, &effects.peers)
+            swap(&work, &output.peers)
             network.send(work)
         }
-        if !effects.log.isEmpty {
+        if !output.log.isEmpty {
             let helps = load == .idle && fsyncLatency.isQuick && core.maySyncOnEventLoop
-            logThread.post(contentsOf: effects.log, at: helps ? .deferred : .thread)
+            logThread.post(contentsOf: output.log, at: helps ? .deferred : .thread)
         }
-        if let batch = effects.commit {
+        if let batch = output.commit {
             if hasStoppedThreads { lateCommit = batch } else { backendThread.post(.commit(batch)) }
         }
-        for order in effects.copies {
+        for order in output.copies {
             if hasStoppedThreads { refuse(order.address, .stopped) } else { backendThread.post(.copyForClient(order)) }
         }
-        if effects.defragments { backendThread.post(.defragment) }
-        if effects.copiesDatabase { backendThread.post(.copy) }
-        if let snapshot = effects.install { backendThread.post(.install(snapshot)) }
-        if let fetched = effects.replace { backendThread.post(.replace(fetched)) }
-        for path in effects.unwantedFiles { backendThread.post(.remove(path)) }
-        for path in effects.markers { backendThread.post(.mark(path)) }
-        if effects.scrubs { backendThread.post(.scrub) }
-        if let fetch = effects.fetch { fetchThread.post(fetch) }
-        for (sink, response) in effects.responses { sinks[sink].deliver(response) }
-        for (reply, value) in effects.statistics { reply(value) }
-        for line in effects.lines { logger.write(line) }
-        if effects.becameReady { onReady() }
-        if effects.isRemoved, !wasRemoved {
+        if output.defragments { backendThread.post(.defragment) }
+        if output.copiesDatabase { backendThread.post(.copy) }
+        if let snapshot = output.install { backendThread.post(.install(snapshot)) }
+        if let fetched = output.replace { backendThread.post(.replace(fetched)) }
+        for path in output.unwantedFiles { backendThread.post(.remove(path)) }
+        for path in output.markers { backendThread.post(.mark(path)) }
+        if output.scrubs { backendThread.post(.scrub) }
+        if let fetch = output.fetch { fetchThread.post(fetch) }
+        for (sink, response) in output.responses { sinks[sink].deliver(response) }
+        for (reply, value) in output.statistics { reply(value) }
+        for line in output.lines { logger.write(line) }
+        if output.becameReady { onReady() }
+        if output.isRemoved, !wasRemoved {
             wasRemoved = true
             onRemoved()
         }
-        if let failure = effects.failure {
+        if let failure = output.failure {
             hasFailed = true
             onFailure(failure)
         }

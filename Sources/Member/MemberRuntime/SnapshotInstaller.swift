@@ -168,10 +168,10 @@ extension MemberConfiguration {
             backendMapCapacity ?? quotaBytes.map { max(32 << 30, 4 * Int(min($0, 1 << 42))) } ?? 1 << 38
         // A reader may pin up to a quota's worth of pages, because the transfer of a full store takes long enough for
         // clients to write as much again.
-        options.maxHeldBytes = max(options.maxHeldBytes, Int(quotaBytes ?? .max))
+        options.maxPinnedBytes = max(options.maxPinnedBytes, Int(quotaBytes ?? .max))
         options.cacheBytes = memoryBytes / 2
         options.syncs = !unsafeNoSync
-        options.founder = "\(ServerVersion.etcd.majorMinor)"
+        options.creatorVersion = "\(ServerVersion.etcd.majorMinor)"
         return options
     }
 
@@ -181,7 +181,7 @@ extension MemberConfiguration {
         // An error is ignored here, because the caller opens the same file and reports it.
         guard reserveBytes > 0, let file = try? disk.open(path, .read) else { return IndexedRows() }
         defer { try? file.close() }
-        return IndexedRows(notesSizes: maySurvey(fileBytes: (try? file.size()) ?? 0))
+        return IndexedRows(notesSizes: mayScan(fileBytes: (try? file.size()) ?? 0))
     }
 
     /// Reads a member's state out of its backend file. O(rows).
@@ -202,7 +202,7 @@ extension MemberConfiguration {
             applier.fault = fault?.inApplier
         #endif
         if compactionHashCheckInterval != nil { applier.store.hashedCompactions = .max }
-        if scansForQuota { try survey(applier.store, sizes: rows?.sizes) }
+        if scansForQuota { try scan(applier.store, sizes: rows?.sizes) }
         return applier
     }
 }

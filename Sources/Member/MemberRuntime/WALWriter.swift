@@ -81,8 +81,8 @@ package final class WALWriter {
                 waiting += work[taken...]
                 // Retry at once if the pipeline can free space. The recursion ends, because a prepared segment gives up
                 // space only once.
-                if pipeline.lendRoom() { return try perform([], completed: completed, cut: cut) }
-                if pipeline.makeRoom() { cut() }
+                if pipeline.releaseSpareSpace() { return try perform([], completed: completed, cut: cut) }
+                if pipeline.freeSegment() { cut() }
             }
             throw error
         }

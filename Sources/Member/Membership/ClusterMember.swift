@@ -44,7 +44,7 @@ extension MemberID {
 extension ClusterID {
     /// Computes the ID of a cluster: the first 8 bytes, big endian, of SHA-1 over the IDs of its initial members,
     /// ascending, each as 8 bytes big endian.
-    public init(foundedBy members: [MemberID]) {
+    public init(initialMembers members: [MemberID]) {
         var bytes: [UInt8] = []
         for id in members.sorted() { bytes.append(bigEndian: id.rawValue) }
         self.init(firstEightBytes(ofSHA1: bytes))

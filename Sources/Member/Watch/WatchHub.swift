@@ -85,7 +85,7 @@ public struct WatchHub: Sendable {
     public var hasWork: Bool { !lagging.isEmpty || history != nil || !revoked.isEmpty }
 
     /// Sets how many unsent bytes each stream may have in memory. The owner lowers this limit when memory is scarce.
-    public mutating func setWindow(_ bytes: Int) {
+    public mutating func setUnsentByteLimit(_ bytes: Int) {
         limits.unsentBytes = bytes
         limits.responseBytes = bytes / 4
     }
@@ -93,7 +93,8 @@ public struct WatchHub: Sendable {
     // MARK: Streams
 
     /// Opens a stream.
-    /// - Parameter takesPieces: whether the stream's output may end inside a message; see ``WatchOutput/left``.
+    /// - Parameter takesPieces: whether the stream's output may end inside a message; see
+    ///   ``WatchOutput/remainingBytes``.
     /// - Returns: the stream's number, which is reused after ``close(_:)``.
     public mutating func open(takesPieces: Bool = false) -> Int {
         var stream = WatchStream()
@@ -293,7 +294,7 @@ public struct WatchOutput: Sendable {
     /// that message.
     public let messages: [Range<Int>]
     /// The number of bytes of the last message that will follow in later output.
-    public let left: Int
+    public let remainingBytes: Int
 }
 
 /// The limits for the watches of one owner.

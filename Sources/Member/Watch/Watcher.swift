@@ -164,7 +164,7 @@ struct WatchStream: Sendable {
             bytes = []
             messages = []
         }
-        return WatchOutput(bytes: bytes, messages: messages, left: unfinished?.response.left ?? 0)
+        return WatchOutput(bytes: bytes, messages: messages, remainingBytes: unfinished?.response.left ?? 0)
     }
 }
 

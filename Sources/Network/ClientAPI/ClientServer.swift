@@ -66,7 +66,7 @@ public final class ClientServer: Sendable {
         package var console: Console?
         /// Fetches the other members' reports for the `peer_connections` health check. If this is nil, the check
         /// behaves as if no other member answered.
-        package var survey: Console.Survey?
+        package var collectReports: Console.PeerReportFetcher?
         package var tlsFiles: TLSFileReports = TLSFileReports()
         /// Whether other processes may listen on the same ports.
         public var reusesPorts = false
@@ -111,7 +111,8 @@ public final class ClientServer: Sendable {
             HTTPEndpoints(
                 scope: scope, hasGateway: configuration.hasGateway, console: configuration.console,
                 serverVersion: configuration.serverVersion, record: record, processStatistics: processStatistics,
-                threads: configuration.threads, tlsFiles: configuration.tlsFiles, survey: configuration.survey,
+                threads: configuration.threads, tlsFiles: configuration.tlsFiles,
+                collectReports: configuration.collectReports,
                 logger: logger)
         }
         let memory = MemoryBudget(limit: configuration.memoryLimit)

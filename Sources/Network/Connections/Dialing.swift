@@ -14,7 +14,7 @@ extension ClientBootstrap {
     ///   - prepare: replaces the bootstrap's channel initializer.
     package func dial(
         _ host: String, port: Int, on eventLoop: any EventLoop, for traffic: ForwardProxy.Traffic? = nil,
-        names: NameService = .system, proxy: ForwardProxy? = .ofProcess,
+        names: NameService = .system, proxy: ForwardProxy? = .fromEnvironment,
         prepare: @escaping @Sendable (any Channel) -> EventLoopFuture<Void> = { $0.eventLoop.makeSucceededVoidFuture() }
     ) -> EventLoopFuture<any Channel> {
         do {

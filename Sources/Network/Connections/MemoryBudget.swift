@@ -19,7 +19,7 @@ public final class MemoryBudget: Sendable {
     public let parts: ClientLimits.Budget
     private let requests: Atomic<Int> = Atomic(0)
     private let responses: Atomic<Int> = Atomic(0)
-    private let unasked: Atomic<Int> = Atomic(0)
+    private let uncredited: Atomic<Int> = Atomic(0)
     private let oversized: Atomic<Int> = Atomic(0)
     private let shortReads: Atomic<Int> = Atomic(0)
     private let longReads: Atomic<Int> = Atomic(0)
@@ -37,22 +37,22 @@ public final class MemoryBudget: Sendable {
     /// Returns how many bytes of its response a reader may fetch at a time; ``MemoryLevel`` has the rule. Short reads
     /// are left out of the count for a long read, so that a burst of them does not shrink its parts.
     /// - Parameter uncounted: the caller's reads that it has not added yet.
-    public func window(isLong: Bool = true, uncounted: ReadCounts = ReadCounts(), holding own: Int = 0) -> Int {
+    public func partSize(isLong: Bool = true, uncounted: ReadCounts = ReadCounts(), holding own: Int = 0) -> Int {
         let long: Int = longReads.load(ordering: .relaxed) + uncounted.long
         let short: Int = isLong ? 0 : shortReads.load(ordering: .relaxed) + uncounted.short
-        return MemoryLevel(parts, held: held).window(readers: long + short, holding: own)
+        return MemoryLevel(parts, held: held).partSize(readers: long + short, holding: own)
     }
 
-    fileprivate var held: Holdings {
-        Holdings(
+    fileprivate var held: MemoryUsage {
+        MemoryUsage(
             requests: requests.load(ordering: .relaxed), responses: responses.load(ordering: .relaxed),
-            unasked: unasked.load(ordering: .relaxed), oversized: oversized.load(ordering: .relaxed))
+            uncredited: uncredited.load(ordering: .relaxed), oversized: oversized.load(ordering: .relaxed))
     }
 
-    fileprivate func add(_ change: Holdings) {
+    fileprivate func add(_ change: MemoryUsage) {
         requests.add(change.requests, ordering: .relaxed)
         responses.add(change.responses, ordering: .relaxed)
-        unasked.add(change.unasked, ordering: .relaxed)
+        uncredited.add(change.uncredited, ordering: .relaxed)
         oversized.add(change.oversized, ordering: .relaxed)
     }
 }
@@ -68,8 +68,8 @@ public final class MemoryShare {
 
     private let budget: MemoryBudget
     private let eventLoop: any EventLoop
-    private var published: Holdings = Holdings()
-    private var unpublished: Holdings = Holdings()
+    private var published: MemoryUsage = MemoryUsage()
+    private var unpublished: MemoryUsage = MemoryUsage()
     private var isWatching: Bool = false
 
     public init(of budget: MemoryBudget, on eventLoop: any EventLoop) {
@@ -78,25 +78,25 @@ public final class MemoryShare {
     }
 
     deinit {
-        budget.add(Holdings() - published)
+        budget.add(MemoryUsage() - published)
         let id = ObjectIdentifier(self)
         budget.stalled.withLock { $0[id] = nil }
     }
 
     public var level: MemoryLevel { MemoryLevel(budget.parts, held: budget.held + unpublished) }
 
-    public func add(_ change: Holdings) {
+    public func add(_ change: MemoryUsage) {
         unpublished = unpublished + change
         if !isWatching { watch() }
         guard unpublished.magnitude >= ClientLimits.publishedBytes else { return }
         budget.add(unpublished)
-        published = published + exchange(&unpublished, with: Holdings())
+        published = published + exchange(&unpublished, with: MemoryUsage())
     }
 
     private func watch() {
-        isWatching = published + unpublished != Holdings()
+        isWatching = published + unpublished != MemoryUsage()
         guard isWatching else { return budget.stalled.withLock { $0[ObjectIdentifier(self)] = nil } }
-        eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(ClientLimits.patience / 20)) { [weak self] in
+        eventLoop.assumeIsolated().scheduleTask(in: .nanoseconds(ClientLimits.stallTimeout / 20)) { [weak self] in
             self?.evictLargest()
             self?.watch()
         }

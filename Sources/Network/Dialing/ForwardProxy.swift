@@ -8,7 +8,7 @@ package struct ForwardProxy: Sendable {
     /// The kinds of traffic that use the proxy. gRPC uses it with or without TLS.
     package enum Traffic: Sendable { case https, grpc }
 
-    package static let ofProcess: ForwardProxy? = ForwardProxy(ProcessInfo.processInfo.environment)
+    package static let fromEnvironment: ForwardProxy? = ForwardProxy(ProcessInfo.processInfo.environment)
 
     package let host: String
     package let port: Int

@@ -117,7 +117,7 @@ extension ServerConnection {
     /// Ends the stalled streams that block their own connection. Returns the stalled streams that hold scarce memory,
     /// as candidates for eviction.
     func findStalled(_ level: MemoryLevel) -> MemoryShare.Stalled? {
-        guard account.held != Holdings() || blocked != nil else { return nil }
+        guard account.held != MemoryUsage() || blocked != nil else { return nil }
         readClock()
         measureChannel()
         if let blocked { account.noteOutputMoved(at: Int64(blocked.since.uptimeNanoseconds)) }
@@ -135,11 +135,11 @@ extension ServerConnection {
         }
         guard level.scarce(of: level.held) > 0 else { return nil }
         let (slots, bytes) = account.stalled(level, at: time)
-        guard let blocked, now - blocked.since >= .nanoseconds(ClientLimits.patience) else {
+        guard let blocked, now - blocked.since >= .nanoseconds(ClientLimits.stallTimeout) else {
             return (bytes, { self.evict(slots) })
         }
         // Evict by closing the connection: no error would reach a client whose socket accepts no data.
-        return (bytes + level.scarce(of: Holdings(responses: blocked.bytes)), { self.close() })
+        return (bytes + level.scarce(of: MemoryUsage(responses: blocked.bytes)), { self.close() })
     }
 
     private func evict(_ slots: [Int]) {

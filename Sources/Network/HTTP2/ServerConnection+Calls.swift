@@ -125,11 +125,11 @@ extension ServerConnection {
     }
 
     /// Whether the connection holds more than its share of bytes that arrived without credit, despite backpressure.
-    var holdsTooMuch: Bool { account.held.unasked > level.unaskedShare }
+    var holdsTooMuch: Bool { account.held.uncredited > level.uncreditedShare }
 
     private func takesHeaders(of slot: Int) -> Bool {
         guard streams[slot].metadataBytes > 0 else { return true }
-        account.count(unasked: streams[slot].metadataBytes)
+        account.count(uncredited: streams[slot].metadataBytes)
         return !holdsTooMuch
     }
 
@@ -191,7 +191,7 @@ extension ServerConnection {
         guard let slot else { return }
         if headSlot == slot { headSlot = -1 }
         account.close(slot)
-        if streams[slot].metadataBytes > 0 { account.count(unasked: -streams[slot].metadataBytes) }
+        if streams[slot].metadataBytes > 0 { account.count(uncredited: -streams[slot].metadataBytes) }
         if streams[slot].close() { cancellations.append(stream) }
         openStreams -= 1
         freeSlots.append(slot)

@@ -33,7 +33,7 @@ public final class ServerConnection {
     var account: ClientAccount {
         didSet { if account.held != counted { loop.memory.add(account.held - exchange(&counted, with: account.held)) } }
     }
-    private var counted: Holdings = Holdings()
+    private var counted: MemoryUsage = MemoryUsage()
     /// The slots that received data in this read while the connection was over its memory share. They are refused at
     /// the end of the read, unless they get credit then.
     var slotsOverLimit: [Int] = []
@@ -43,7 +43,7 @@ public final class ServerConnection {
     var hasAnsweredProbe: Bool?
     /// The bytes that the socket has not accepted, and when it last accepted any. It is nil unless the channel is full.
     private(set) var blocked: (bytes: Int, since: NIODeadline)? {
-        didSet { loop.memory.add(Holdings(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
+        didSet { loop.memory.add(MemoryUsage(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
     }
     private var hasBeenBlocked: Bool = false
     /// The slots whose responses were queued since the last write.
@@ -206,7 +206,7 @@ public final class ServerConnection {
         keepalivePingSent = nil
         let heldBefore = longHeaders.heldBytes
         let input = longHeaders.filter(buffer) { didReceiveIdleFrame() }
-        if longHeaders.heldBytes != heldBefore { account.count(unasked: longHeaders.heldBytes - heldBefore) }
+        if longHeaders.heldBytes != heldBefore { account.count(uncredited: longHeaders.heldBytes - heldBefore) }
         do {
             try session.receive(input)
         } catch {
@@ -304,7 +304,7 @@ public final class ServerConnection {
         deadlineTimer.cancel()
         loop.waiters.remove(id)
         for slot in streams.indices { account.close(slot) }
-        account.count(unasked: -account.held.unasked)
+        account.count(uncredited: -account.held.uncredited)
         withdrawStreamEvents()
         reportCancellations()
         withdrawUnopenedStreams()

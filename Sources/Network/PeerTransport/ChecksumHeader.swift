@@ -24,7 +24,7 @@ package struct ChecksumHeader: Equatable, Sendable {
     package var text: String {
         var text = "\(ApplyChecksum.version) \(cluster) \(member) \(checksums.origin)"
         if checksums.isQuarantined { text += " \(Self.quarantine)" }
-        for window in checksums.windows { text += " \(window.index)=\(String(window.hash, radix: 16))" }
+        for interval in checksums.intervals { text += " \(interval.index)=\(String(interval.hash, radix: 16))" }
         return text
     }
 
@@ -37,16 +37,16 @@ package struct ChecksumHeader: Equatable, Sendable {
             let cluster = UInt64(parts[1], radix: 16), let member = UInt64(parts[2], radix: 16),
             let origin = UInt64(parts[3])
         else { return nil }
-        var windows: [ApplyChecksum.Window] = []
+        var intervals: [ApplyChecksum.Interval] = []
         for part in parts.dropFirst(4) {
             let sides = part.split(separator: "=", omittingEmptySubsequences: false)
             guard sides.count == 2, let index = UInt64(sides[0]), let hash = UInt32(sides[1], radix: 16), index > 0,
-                index % ApplyChecksum.window == 0, windows.last.map({ $0.index.rawValue < index }) ?? true
+                index % ApplyChecksum.intervalLength == 0, intervals.last.map({ $0.index.rawValue < index }) ?? true
             else { return nil }
-            windows.append(ApplyChecksum.Window(index: LogIndex(index), hash: hash))
+            intervals.append(ApplyChecksum.Interval(index: LogIndex(index), hash: hash))
         }
         self.init(
             cluster: ClusterID(cluster), member: MemberID(member),
-            checksums: PeerChecksums(origin: LogIndex(origin), isQuarantined: isQuarantined, windows: windows))
+            checksums: PeerChecksums(origin: LogIndex(origin), isQuarantined: isQuarantined, intervals: intervals))
     }
 }

@@ -117,7 +117,7 @@ extension TransportCore {
             switch result {
             case .success(let path): report(.corruption(.databaseFetched(.success(path))))
             case .failure(let error):
-                peer(member)?.urls.moveOn()
+                peer(member)?.urls.advance()
                 fetchDatabase(from: members.dropFirst(), reason: "\(member): \(error)")
             }
         }

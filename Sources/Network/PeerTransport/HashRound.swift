@@ -153,9 +153,9 @@ extension TransportCore {
             headers: HTTPHeaders([(PeerHeader.clusterID, identity.clusterID.description)]), through: connector,
             timeout: timeout
         ) { [weak self] result in
-            var finding: SelfFinding?
+            var finding: SelfCheckResult?
             if case .success(let response) = result, response.status == 200, let json = try? JSON.parse(response.body) {
-                finding = json["finding"]?.string.flatMap { SelfFinding(rawValue: $0) }
+                finding = json["finding"]?.string.flatMap { SelfCheckResult(rawValue: $0) }
             }
             self?.report(.corruption(.divergenceReportAnswered(member, finding)))
         }
@@ -164,7 +164,7 @@ extension TransportCore {
     /// Handles another member's report that this member's data differs from its own.
     /// - Parameter finish: called once, with this member's finding. When too many reports are waiting, the oldest gets
     ///   nil, because its sender has probably given up.
-    func divergenceReported(_ finish: @escaping (SelfFinding?) -> Void) {
+    func divergenceReported(_ finish: @escaping (SelfCheckResult?) -> Void) {
         if divergenceReports.count >= PeerLimits.divergenceReports, let oldest = divergenceReports.keys.min() {
             divergenceReports.removeValue(forKey: oldest)?(nil)
         }

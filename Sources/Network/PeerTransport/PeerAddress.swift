@@ -42,7 +42,7 @@ package struct PeerURLs: Equatable {
     /// The URL in use, or nil if the peer has no URLs.
     package var current: String? { urls.isEmpty ? nil : urls[picked % urls.count] }
 
-    package mutating func moveOn() { if !urls.isEmpty { picked = (picked + 1) % urls.count } }
+    package mutating func advance() { if !urls.isEmpty { picked = (picked + 1) % urls.count } }
 
     package mutating func replace(with urls: [String]) {
         guard urls != self.urls else { return }

@@ -86,7 +86,7 @@ struct PeerConnector: Sendable {
 
 extension PeerAddress {
     fileprivate var needsProxy: Bool {
-        guard case .tls(let host, let port) = self, let proxy = ForwardProxy.ofProcess else { return false }
+        guard case .tls(let host, let port) = self, let proxy = ForwardProxy.fromEnvironment else { return false }
         return (try? proxy.carries(.https, to: host, port: port)) ?? true
     }
 }

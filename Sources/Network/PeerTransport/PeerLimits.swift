@@ -33,7 +33,7 @@ package enum PeerLimits {
     /// While a database is received, a sync starts each time this many more bytes have been written.
     package static let snapshotSyncBytes = 16 << 20
     /// The maximum number of snapshots that are sent to peers at the same time.
-    package static let snapshotsUnderWay = 16
+    package static let snapshotsInFlight = 16
     /// The largest response of a peer to a single request, such as the list of members.
     package static let responseBytes = 4 << 20
     /// The largest body of a peer's request, except for raft's messages and snapshots.

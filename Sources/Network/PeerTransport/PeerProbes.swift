@@ -119,7 +119,7 @@ final class PeerProbes {
             header.member == id, header.cluster == core.identity.clusterID,
             header.checksums != reportedChecksums[id] ?? PeerChecksums()
         else { return }
-        if core.report(.effects(of: id, header.checksums)) { reportedChecksums[id] = header.checksums }
+        if core.report(.applyChecksums(of: id, header.checksums)) { reportedChecksums[id] = header.checksums }
     }
 
     private func probeFailed(_ id: MemberID, _ error: any Error) {

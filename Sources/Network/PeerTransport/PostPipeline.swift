@@ -64,7 +64,7 @@ final class PostPipeline {
     private func failed(_ error: any Error) {
         queue.removeAll()
         connection.close()
-        urls.moveOn()
+        urls.advance()
         core.unreachable(peer)
         onOutcome(.failure(error))
     }

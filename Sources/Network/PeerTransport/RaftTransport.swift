@@ -46,7 +46,7 @@ package final class RaftTransport: PeerNetwork {
         package var servesDatabaseInsecurely: Bool
         /// How long the receiver of a snapshot may accept no data before the transfer fails. After the last byte, it
         /// gets this time again for each GiB to respond.
-        package var snapshotSilence: Duration = .seconds(60)
+        package var snapshotIdleTimeout: Duration = .seconds(60)
         /// Whether other processes may listen on the same ports.
         package var reusesPorts: Bool = false
 
@@ -228,10 +228,10 @@ package final class RaftTransport: PeerNetwork {
 
     /// Asks the other members for their state. `body` is called on the transport's event loop, with the reports of the
     /// members that have answered in time.
-    package func survey(_ body: @escaping @Sendable ([MemberID: JSON]) -> Void) {
+    package func collectReports(_ body: @escaping @Sendable ([MemberID: JSON]) -> Void) {
         eventLoop.execute { [core] in
             guard let core = core.value else { return body([:]) }
-            core.survey.ask(body)
+            core.reportCollector.ask(body)
         }
     }
 

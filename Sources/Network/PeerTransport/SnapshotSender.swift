@@ -83,7 +83,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         let database = core.readAhead(of: snapshot.database, into: self)
         self.database = database
         database.resume()
-        expire(in: core.snapshotSilence)
+        expire(in: core.snapshotIdleTimeout)
     }
 
     /// Restarts the transfer's timeout. Without one, a receiver that hangs would pin the raft log and the backend's
@@ -100,7 +100,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         guard status == nil else { return }
         // After the last byte, allow time for each GiB: the receiver syncs and checks the whole database before it
         // responds.
-        expire(in: core.snapshotSilence * (hasWrittenAll ? 1 + size >> 30 : 1))
+        expire(in: core.snapshotIdleTimeout * (hasWrittenAll ? 1 + size >> 30 : 1))
     }
 
     // MARK: The database
@@ -164,7 +164,7 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
             core.logger.warning(
                 "failed to send database snapshot",
                 metadata: fields.merging(["error": "\(NetworkErrorText.text(error))"]) { $1 })
-            peer?.urls.moveOn()
+            peer?.urls.advance()
         }
         finish(self, error)
     }

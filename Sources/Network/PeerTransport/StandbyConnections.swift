@@ -54,7 +54,7 @@ final class StandbyConnections {
         standby.connection.send(request, to: standby.url) { [weak self] result in
             switch result {
             case .success: self?.open()
-            case .failure: standby.urls.moveOn()
+            case .failure: standby.urls.advance()
             }
             finish(result)
         }

@@ -83,7 +83,7 @@ final class StreamReader {
             "failed to \(wasAttached ? "read" : "dial") stream \(kind.rawValue): \(NetworkErrorText.text(error))")
         if let url = peer.urls.current, PeerFailure.isRefusal(error) { peer.refused(at: url) }
         if let failure = error as? PeerFailure, failure.isLasting { peer.refused(because: failure) }
-        peer.urls.moveOn()
+        peer.urls.advance()
         perform(action)
     }
 

@@ -23,7 +23,7 @@ final class TransportCore {
     /// The threads that read and write databases, because the event loop must not wait for a disk.
     let diskThreads: NIOThreadPool
     let requestTimeout: TimeAmount
-    let snapshotSilence: TimeAmount
+    let snapshotIdleTimeout: TimeAmount
     private(set) var host: (any PeerHost)?
     private(set) var peers: [Peer] = []
     private var remotes: [(id: MemberID, remote: Remote)] = []
@@ -46,14 +46,14 @@ final class TransportCore {
     let idleConnections: IdleConnections
     /// The lease requests that were forwarded in this iteration of the event loop and have not been sent yet.
     var leaseRequests: [ForwardedLeaseRequest] = []
-    private(set) lazy var survey: PeerSurvey = PeerSurvey(self)
+    private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
     private var receivedDatabases = 0
     /// The memory budget for posted messages and snapshot envelopes that are still arriving.
     var incoming = ByteBudget(limit: PeerLimits.incomingBytes)
     /// The number of databases that are being sent to members that have requested them.
     var databaseResponses = 0
     /// The callbacks, by report number, of the members that wait for this member to compare its data with theirs.
-    var divergenceReports: [UInt64: (SelfFinding?) -> Void] = [:]
+    var divergenceReports: [UInt64: (SelfCheckResult?) -> Void] = [:]
     var lastDivergenceReport: UInt64 = 0
 
     init(_ settings: RaftTransport.Settings, identity: PeerIdentity, eventLoop: any EventLoop, logger: Logger) {
@@ -69,7 +69,7 @@ final class TransportCore {
         diskThreads = settings.diskThreads
         snapshotRateLimiter = SnapshotRateLimiter(bytesPerSecond: settings.snapshotBytesPerSecond)
         requestTimeout = TimeAmount(settings.requestTimeout)
-        snapshotSilence = TimeAmount(settings.snapshotSilence)
+        snapshotIdleTimeout = TimeAmount(settings.snapshotIdleTimeout)
         connector = PeerConnector(
             eventLoop: eventLoop, dialTimeout: .seconds(1) + TimeAmount(settings.electionTimeout),
             tls: settings.dialTLS, source: settings.source)
@@ -109,7 +109,7 @@ final class TransportCore {
         probes?.stop()
         probes = nil
         idleConnections.stop()
-        survey.close()
+        reportCollector.close()
         for peer in peers { peer.stop() }
         peers = []
         for remote in remotes { remote.remote.pipeline.stop() }
@@ -152,7 +152,7 @@ final class TransportCore {
         for promotion in work.promotions { forward(promotion) }
         forward(work.leaseRequests)
         if work.asksVersions { requestVersions() }
-        if let checksums = work.effects {
+        if let checksums = work.applyChecksums {
             let isUrgent = checksums.isQuarantined != checksumHeader.checksums.isQuarantined
             checksumHeader.checksums = checksums
             if isUrgent { probes?.requestProbes() }
@@ -200,7 +200,7 @@ final class TransportCore {
 
     private func send(_ snapshot: OutgoingSnapshot) {
         let id = snapshot.message.to
-        guard let peer = peer(id), snapshotsInFlight < PeerLimits.snapshotsUnderWay else {
+        guard let peer = peer(id), snapshotsInFlight < PeerLimits.snapshotsInFlight else {
             report(.snapshotSent(to: id, failed: true))
             return
         }

@@ -133,7 +133,7 @@ final class GatewayMonitor: Sendable {
         var settings: ClientConfiguration = ClientConfiguration()
         // A probe must take the same network path as the gateway's clients, so it uses no HTTP proxy.
         settings.connectTimeout = Self.probeTime
-        settings.takesProxy = false
+        settings.usesProxy = false
         GRPCClientConnection.connect(host: url.host, port: url.port, group: run.loop, configuration: settings)
             .assumeIsolated().whenComplete { result in
                 switch result {

@@ -36,7 +36,7 @@ final class Renewals {
     private func send(_ key: Key, for waiters: [Waiter]) {
         waiting[key] = []
         counters.add(waiters.count - 1, to: .mergedRenewals)
-        RepeatedCall(
+        RetryingCall(
             "Lease/LeaseKeepAlive", Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = key.lease }, as: key.caller,
             at: upstream, until: .now() + Self.retryTimeout
         ) {

@@ -118,13 +118,13 @@ final class ProxyService: GRPCService {
             }
             let isLasting: Bool = definition.serverStreaming || ["Lock", "Campaign"].contains(definition.name)
             let bytes: Int = request.count + ClientLimits.callBytes
-            guard !isLasting || lastingBytes[connection.id, default: 0] + bytes <= memory.level.unaskedShare else {
+            guard !isLasting || lastingBytes[connection.id, default: 0] + bytes <= memory.level.uncreditedShare else {
                 downstream.end(
                     GRPCStatus(code: GRPCStatus.resourceExhausted, message: EtcdError.tooManyRequests.message))
                 continue
             }
             if isLasting {
-                memory.add(Holdings(unasked: bytes))
+                memory.add(MemoryUsage(uncredited: bytes))
                 lastingBytes[connection.id]? += bytes
             } else {
                 connection.beginWork(requestBytes: request.count)
@@ -133,7 +133,7 @@ final class ProxyService: GRPCService {
                 call, request, path, isStreamed: definition.serverStreaming, downstream
             ) { [unowned self] in
                 if isLasting {
-                    memory.add(Holdings(unasked: -bytes))
+                    memory.add(MemoryUsage(uncredited: -bytes))
                     lastingBytes[connection.id]? -= bytes
                 } else {
                     connection.endWork(requestBytes: request.count)

@@ -54,7 +54,7 @@ final class Upstream {
     let loop: any EventLoop
     let choice: MemberChoice
     let metrics: MemberMetrics
-    var repeatedCalls: [ObjectIdentifier: RepeatedCall] = [:]
+    var repeatedCalls: [ObjectIdentifier: RetryingCall] = [:]
     private let logger: Logger
     /// The calls that wait for a connection. The queue is bounded because each entry belongs to a client's call, and
     /// those are limited.

@@ -19,7 +19,7 @@ final class WatchStream: ProxiedCall {
     private var paused: [Watcher] = []
     /// The permission check in flight for a new watch. While it runs, later requests wait in `requests` and no more are
     /// read.
-    private var check: RepeatedCall?
+    private var check: RetryingCall?
     private var requests: ArraySlice<[UInt8]> = []
     private var isClosed: Bool = false
 
@@ -94,11 +94,11 @@ final class WatchStream: ProxiedCall {
             $0.countOnly = true
         }
         let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
-        check = RepeatedCall("KV/Txn", txn, as: downstream.caller, at: feeds.upstream) {
+        check = RetryingCall("KV/Txn", txn, as: downstream.caller, at: feeds.upstream) {
             [self] (result: Result<Etcdserverpb_TxnResponse, GRPCStatus>) in
             guard result.failure?.isOverQuota == true else { return checked(request, subject, result.map(\.header)) }
             // Old releases of etcd refuse every transaction while they are over their quota, so check with a range.
-            check = RepeatedCall("KV/Range", range, as: downstream.caller, at: feeds.upstream) {
+            check = RetryingCall("KV/Range", range, as: downstream.caller, at: feeds.upstream) {
                 [self] (counted: Result<Etcdserverpb_RangeResponse, GRPCStatus>) in
                 checked(request, subject, counted.map(\.header))
             }

@@ -26,23 +26,23 @@ package struct AccessRules: Equatable, Sendable {
     init(at client: EtcdClient) async throws {
         do {
             let status: Etcdserverpb_AuthStatusResponse = try await client.call(
-                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
+                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .retryable)
             isEnabled = status.enabled
             revision = status.authRevision
         } catch let error as ClientError where error.answer == .anyUnknownMethod {}
         let userList: Etcdserverpb_AuthUserListResponse = try await client.call(
-            "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .repeatable)
+            "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .retryable)
         users = try await Self.read(userList.users) { name in
             let user: Etcdserverpb_AuthUserGetResponse = try await client.call(
-                "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = name }, as: .repeatable)
+                "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = name }, as: .retryable)
             return user.roles.map { Array($0.utf8) }
         }
         let roleList: Etcdserverpb_AuthRoleListResponse = try await client.call(
-            "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .repeatable)
+            "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .retryable)
         // The role root is skipped, because it may do everything, whatever permissions a release lists for it.
         roles = try await Self.read(roleList.roles.filter { $0 != "root" }) { name in
             let role: Etcdserverpb_AuthRoleGetResponse = try await client.call(
-                "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .repeatable)
+                "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .retryable)
             return try role.perm.map { try $0.serializedBytes() }
         }
     }

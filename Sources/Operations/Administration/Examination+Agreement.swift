@@ -46,7 +46,7 @@ extension Examination {
                 }
                 guard view.revisions.count == round else { return (client, view) }
                 do { view.revisions.append(try await client.range((Data([0]), Data())).header.revision) } catch {
-                    if round == 0, (error as? ClientError)?.isPassing == true { view.readFailure = "\(error)" }
+                    if round == 0, (error as? ClientError)?.isTransient == true { view.readFailure = "\(error)" }
                 }
                 return (client, view)
             }

@@ -69,7 +69,7 @@ package struct Examination: Sendable {
             let list: Etcdserverpb_MemberListResponse = try await client.call(
                 "Cluster/MemberList", Etcdserverpb_MemberListRequest(), as: .local)
             members = list.members
-        } catch let error as ClientError where error.isPassing {
+        } catch let error as ClientError where error.isTransient {
             knowsMembers = false
         }
         // The given endpoints are asked too, because the URLs that members advertise may not be reachable from here.

@@ -20,7 +20,7 @@ extension MemberHTTP {
     package func status(by client: EtcdClient) async throws -> Etcdserverpb_StatusResponse {
         do {
             return try await client.call("Maintenance/Status", Etcdserverpb_StatusRequest(), as: .local)
-        } catch let error as ClientError where error.isPassing {
+        } catch let error as ClientError where error.isTransient {
             guard let connection = try? await connect() else { throw error }
             defer { _ = connection.close() }
             guard await call("/grpc.health.v1.Health/Check", on: connection) == Self.notServing else { throw error }

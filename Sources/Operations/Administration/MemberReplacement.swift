@@ -70,7 +70,7 @@ package struct MemberReplacement: Sendable {
     /// Checks that the cluster has capacity for the new member as a learner, next to the learners that stay. The old
     /// member does not count, because it is removed first.
     /// - Parameter limit: gives the members' `--max-learners`, or nil if it is not known.
-    package func checkRoom(limit: () async -> Int?) async throws {
+    package func checkLearnerCapacity(limit: () async -> Int?) async throws {
         guard old != nil, let standby = others.first(where: \.isLearner) else { return }
         let which: String = "member \(String(standby.id, radix: 16)) is a learner"
         // The existing learner may belong to another replacement that is in progress.
@@ -132,7 +132,7 @@ package struct MemberReplacement: Sendable {
         ]
         while true {
             do { if let result = try await step() { return result } } catch let error as ClientError
-                where error.isPassing || error.isOutcomeUnknown || transient.contains(error.answer)
+                where error.isTransient || error.isOutcomeUnknown || transient.contains(error.answer)
             {
                 guard ContinuousClock.now < deadline else { throw error }
             }

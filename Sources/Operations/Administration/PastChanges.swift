@@ -68,6 +68,6 @@ extension EtcdClient {
         var request: Etcdserverpb_RangeRequest = .with { ($0.key, $0.rangeEnd) = keys }
         request.revision = revision
         adjust(&request)
-        return try await call("KV/Range", request, as: .repeatable)
+        return try await call("KV/Range", request, as: .retryable)
     }
 }

@@ -59,7 +59,7 @@ package struct StatefulSetPod: Sendable {
     }
 
     /// Returns the server's flags that bootstrap a cluster of this pod alone.
-    package func foundingFlags(token: String) -> [String] {
+    package func bootstrapFlags(token: String) -> [String] {
         ["--initial-cluster=\(name)=\(peerURL)", "--initial-cluster-token=\(token)"]
     }
 

@@ -254,7 +254,7 @@ package struct Undo: Sendable {
             }
         }
         do {
-            let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .repeatable)
+            let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .retryable)
             guard response.responses.count == indices.count else {
                 throw AdministrationError("a transaction of \(indices.count) reads got another number of results")
             }
@@ -267,7 +267,7 @@ package struct Undo: Sendable {
 
     private func exists(lease: Int64) async throws -> Bool {
         let response: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
-            "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }, as: .repeatable)
+            "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }, as: .retryable)
         return response.ttl >= 0
     }
 }

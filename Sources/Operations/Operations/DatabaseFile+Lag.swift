@@ -22,7 +22,7 @@ extension DatabaseFile {
             "use `snapshot save` at a running member, or start this one and stop it cleanly, or use `martletutl recover`"
         do {
             guard try WriteAheadLog.exists(on: disk, directory: log) else { return nil }
-            let file: BackendFile = try DatabaseFile(path, patience: .nanoseconds(1)).openBackend()
+            let file: BackendFile = try DatabaseFile(path, lockTimeout: .nanoseconds(1)).openBackend()
             defer { try? file.close() }
             let index: LogIndex = try BufferedBackend(try file.read()).consistentIndex
             let stored: StoredLog = try StoredLog(log, after: index)

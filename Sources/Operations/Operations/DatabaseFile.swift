@@ -23,13 +23,13 @@ package struct DatabaseFile {
     let lockTimeout: Duration
     let disk: LinuxDisk = LinuxDisk()
 
-    package init(_ path: String, patience: Duration) {
+    package init(_ path: String, lockTimeout: Duration) {
         self.path = path
-        self.lockTimeout = patience
+        self.lockTimeout = lockTimeout
     }
 
-    package init(inDirectory directory: String, patience: Duration) {
-        self.init("\(directory)/member/snap/db", patience: patience)
+    package init(inDirectory directory: String, lockTimeout: Duration) {
+        self.init("\(directory)/member/snap/db", lockTimeout: lockTimeout)
     }
 
     /// Returns how much address space to map for a file of `size` bytes, including its growth.

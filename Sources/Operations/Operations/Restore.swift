@@ -40,11 +40,11 @@ package struct Restore {
     package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
 
     /// The result of a restore: the new member and cluster IDs in hexadecimal, and the revision if it was bumped.
-    package typealias Founded = (member: String, cluster: String, revision: Int64?)
+    package typealias NewCluster = (member: String, cluster: String, revision: Int64?)
 
     /// Restores the snapshot file at `path`, which is only read. If this throws or the process is killed, there is no
     /// data directory.
-    @discardableResult package func run(from path: String, progress: Progress = { _, _ in }) throws -> Founded {
+    @discardableResult package func run(from path: String, progress: Progress = { _, _ in }) throws -> NewCluster {
         let cluster: RaftCluster = try newCluster()
         let snapshot: SnapshotReader = try SnapshotReader(path)
         try check(snapshot)
@@ -55,7 +55,7 @@ package struct Restore {
     }
 
     /// Restores a snapshot from a stream, for a snapshot that can be read only once, or is compressed or encrypted.
-    package func run(from source: any ByteSource, named name: String, identities: [AgeIdentity]) throws -> Founded {
+    package func run(from source: any ByteSource, named name: String, identities: [AgeIdentity]) throws -> NewCluster {
         let cluster: RaftCluster = try newCluster()
         return try build(from: name) { database in
             let file: any DiskFile = try disk.open(database, .truncate)
@@ -86,7 +86,7 @@ package struct Restore {
     /// - Parameters:
     ///   - path: the name of the source in error messages.
     ///   - fill: writes and syncs the backend file at the path that it is given.
-    package func build(from path: String, fill: (String) throws -> RaftCluster) throws -> Founded {
+    package func build(from path: String, fill: (String) throws -> RaftCluster) throws -> NewCluster {
         let target: String = disk.absolutePath(dataDirectory)
         let logTarget: String = disk.absolutePath(walDirectory ?? "\(target)/member/wal")
         guard !(target + "/").hasPrefix(logTarget + "/") else {
@@ -123,7 +123,7 @@ package struct Restore {
         let advertised: [ServerURL] = try ServerURL.list(peerURLs)
         let listed: [InitialCluster.Pair] = try InitialCluster.parse(initialCluster)
         settings.peerURLs = advertised.map(\.description)
-        settings.initialCluster = listed.map { FoundingMember(name: $0.name, peerURL: $0.url.description) }
+        settings.initialCluster = listed.map { InitialMember(name: $0.name, peerURL: $0.url.description) }
         if !settings.advertisesAsListed {
             // Host names are resolved, because one flag may have a name where the other has its IP address.
             for url in advertised + listed.filter({ $0.name == name }).map(\.url)
@@ -134,9 +134,9 @@ package struct Restore {
             }
         }
         try settings.validateInitialCluster(joins: false)
-        let members: [ClusterMember] = settings.foundingMembers().sorted { $0.id < $1.id }
+        let members: [ClusterMember] = settings.initialMembers().sorted { $0.id < $1.id }
         return RaftCluster(
-            id: ClusterID(foundedBy: members.map(\.id)), localID: try settings.foundingID(), members: members)
+            id: ClusterID(initialMembers: members.map(\.id)), localID: try settings.initialMemberID(), members: members)
     }
 
     private func check(_ snapshot: SnapshotReader) throws {
@@ -164,7 +164,7 @@ package struct Restore {
     /// Replaces the membership and the consistent index in the database by those of the new cluster.
     /// - Returns: the new revision if it was bumped, and otherwise nil.
     private func adopt(_ path: String, by cluster: RaftCluster) throws -> Int64? {
-        let database: Database = try DatabaseFile(path, patience: .zero).open(writing: true)
+        let database: Database = try DatabaseFile(path, lockTimeout: .zero).open(writing: true)
         defer { try? database.close() }
         if checksVersion { try checkVersion(of: database, at: path) }
         let revision: Int64? = revisionBump > 0 ? try bumpedRevision(of: database) : nil

@@ -92,7 +92,7 @@ package final class SnapshotWriter: Sendable {
 
 /// Decodes the rows of the bucket `key` while the file's pages are checked, and records whether all are valid and in
 /// order.
-private final class RowCheck: OpeningReader {
+private final class RowCheck: OpenScanObserver {
     let bucket: [UInt8] = BackendBucket.key.nameBytes
     private(set) var areSound: Bool = true
     private var last: Revision?

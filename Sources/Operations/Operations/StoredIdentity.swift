@@ -51,8 +51,8 @@ package struct StoredIdentity: Sendable {
         // The pages are not checked, because that would double the time of each start. The server repairs or reports
         // any damage.
         var options: Database.Options = Database.Options()
-        options.isSecondLook = true
-        let path: String = DatabaseFile(inDirectory: dataDirectory, patience: .zero).path
+        options.opensWithoutLock = true
+        let path: String = DatabaseFile(inDirectory: dataDirectory, lockTimeout: .zero).path
         guard let database = try? Database.open(path, on: disk, options: options) else { return nil }
         defer { try? database.close() }
         guard let version = try? database.beginRead() else { return nil }

@@ -172,9 +172,9 @@ package struct MemberServer: Sendable {
         clientServer.tracer = parts.tracer
         clientServer.audit = audit
         clientServer.tlsFiles = tls.reports
-        clientServer.survey = { member.transport.survey($0) }
+        clientServer.collectReports = { member.transport.collectReports($0) }
         if configuration.enablesConsole {
-            clientServer.console = Console(files: ConsoleFiles.all) { member.transport.survey($0) }
+            clientServer.console = Console(files: ConsoleFiles.all) { member.transport.collectReports($0) }
         }
         let server: ClientServer = ClientServer(
             configuration: clientServer, member: member, group: group,

@@ -189,11 +189,11 @@ extension ServerConfiguration {
     }
 
     /// The members of the cluster according to the flags.
-    package var founders: [FoundingMember] {
+    package var initialMembers: [InitialMember] {
         get throws(ValueError) {
             do throws(ValueError) {
                 return try InitialCluster.parse(resolvedInitialCluster).map {
-                    FoundingMember(name: $0.name, peerURL: $0.url.description)
+                    InitialMember(name: $0.name, peerURL: $0.url.description)
                 }
             } catch {
                 throw ValueError("error setting up initial cluster: \(error)")
@@ -217,7 +217,7 @@ extension ServerConfiguration {
         member.peerURLs = initialAdvertisePeerURLs.map(\.description)
         member.clientURLs = advertiseClientURLs.map(\.description)
         // The initial cluster is used only at the first start, so it may be invalid for a member with data.
-        member.initialCluster = (try? founders) ?? []
+        member.initialCluster = (try? initialMembers) ?? []
         member.initialClusterToken = initialClusterToken
         member.strictReconfigurationCheck = strictReconfigCheck
         member.heartbeatInterval = .milliseconds(Int64(clamping: heartbeatMilliseconds))

@@ -169,8 +169,8 @@ package struct Scenario: Codable, Sendable {
             configuration.resyncsCorruptMember = true
         }
         if workloads[.sicknesses] != nil {
-            configuration.logBacklogBytes = Sicknesses.backlogBounds[Int(seed % 2)]
-            configuration.quotaBytes = Sicknesses.quota
+            configuration.logBacklogBytes = DegradedMembers.backlogBounds[Int(seed % 2)]
+            configuration.quotaBytes = DegradedMembers.quota
         }
         if workloads[.holders] != nil, settings != .defaults {
             let short: Duration = .milliseconds(seed % 3 == 0 ? 500 : 250)
@@ -224,7 +224,7 @@ package struct Scenario: Codable, Sendable {
         configuration.checkpointBytes = any([2_000, configuration.checkpointBytes])
         guard workloads[.bulk] != nil else { return }
         configuration.fetchesAllRows = any([true, false])
-        configuration.changeWindowBytes = any([1, configuration.changeWindowBytes])
+        configuration.writeBudgetBytes = any([1, configuration.writeBudgetBytes])
     }
 
     func makeWorkloads(_ world: World, seed: UInt64) -> [any Workload] {
@@ -245,13 +245,13 @@ package struct Scenario: Codable, Sendable {
             // No member may be at a remote site if the `sicknesses` workload runs, because it requires fast responses.
             case .priorities: return Priorities(group(), world, mayBeFar: workloads[.sicknesses] == nil)
             case .permissions: return Permissions(group(), clients: clients)
-            case .strangers: return Strangers(group(.milliseconds(40)), world, clients: clients)
+            case .strangers: return UnauthenticatedClients(group(.milliseconds(40)), world, clients: clients)
             case .leaderMoves: return LeaderMoves(group(.seconds(2)))
             case .compactions: return Compactions(group(.seconds(1)))
             case .bulk: return Bulk(group(.seconds(1)))
             case .recoveries: return Recoveries(group(.seconds(6)), world)
             case .corruptions: return Corruptions(group(.seconds(1)), world)
-            case .sicknesses: return Sicknesses(group(), world)
+            case .sicknesses: return DegradedMembers(group(), world)
             case .delays: return SharedDelays(group(), world)
             case .runaway: return Runaway(group(.milliseconds(60)), world)
             case .flood: return Flood(group(.milliseconds(25)), world)

@@ -98,7 +98,7 @@ package final class SimulatedCluster {
 
     package init(_ count: Int, seed: UInt64 = 1, configure: (inout MemberConfiguration) -> Void = { _ in }) throws {
         self.seed = seed
-        let initialMembers = (1...count).map { FoundingMember(name: "m\($0)", peerURL: "http://m\($0):2380") }
+        let initialMembers = (1...count).map { InitialMember(name: "m\($0)", peerURL: "http://m\($0):2380") }
         for i in 0..<count {
             var configuration = SimulatedMember.configuration()
             configuration.name = initialMembers[i].name
@@ -143,7 +143,7 @@ package final class SimulatedCluster {
         configuration.name = "joiner"
         configuration.peerURLs = [url]
         configuration.initialCluster = cluster.members.map {
-            FoundingMember(name: $0.id == id ? "joiner" : "\($0.id)", peerURL: $0.peerURLs[0])
+            InitialMember(name: $0.id == id ? "joiner" : "\($0.id)", peerURL: $0.peerURLs[0])
         }
         configuration.joining = cluster
         configurations.append(configuration)
@@ -245,7 +245,7 @@ package final class SimulatedCluster {
                 let account = latestChecksums[asked] ?? PeerChecksums()
                 guard account != deliveredChecksums[[asking, asked]] ?? PeerChecksums() else { continue }
                 deliveredChecksums[[asking, asked]] = account
-                members[asking]?.receive(.effects(of: ids[asked], account))
+                members[asking]?.receive(.applyChecksums(of: ids[asked], account))
             }
         }
     }
@@ -268,7 +268,7 @@ package final class SimulatedCluster {
                 members[sender]?.receive(.unreachable(message.to))
             }
         }
-        if let account = work.effects { latestChecksums[sender] = account }
+        if let account = work.applyChecksums { latestChecksums[sender] = account }
         for snapshot in work.snapshots {
             let target = snapshot.message.to
             guard let receiver = reachable(target, from: sender), !losesSnapshots,
@@ -335,21 +335,21 @@ package final class SimulatedCluster {
     package struct UnreadStream {
         /// The number of appends that the buffers can hold. Further appends are dropped, and the member is reported
         /// unreachable to their senders.
-        package var room: Int
+        package var capacity: Int
         package fileprivate(set) var appends: [Message] = []
         /// The snapshot messages that the member has not read. Snapshots use their own connections, so their databases
         /// are already on the member's disk.
         package fileprivate(set) var snapshots: [Message] = []
 
         fileprivate mutating func take(_ message: Message) -> Bool {
-            guard appends.count < room else { return false }
+            guard appends.count < capacity else { return false }
             appends.append(message)
             return true
         }
     }
 
     /// Makes a member stop reading appends and snapshots. All other messages still reach it.
-    package func stopReading(_ i: Int, room: Int) { unread[i] = UnreadStream(room: room) }
+    package func stopReading(_ i: Int, capacity: Int) { unread[i] = UnreadStream(capacity: capacity) }
 
     /// Lets a member read the appends that are buffered for it. Later appends are buffered again.
     package func readAppends(_ i: Int) {

@@ -48,8 +48,8 @@ package final class SimulatedMember {
     package private(set) var ages: [UInt64: StateAge] = [:]
     /// The cursor for the next part of each streamed range response, by call ID.
     package private(set) var cursors: [UInt64: RangeCursor] = [:]
-    /// The highest ``ResponseBatch/recalledRevision`` so far.
-    package private(set) var recalledRevision: Int64 = 0
+    /// The highest ``ResponseBatch/revokedPinRevision`` so far.
+    package private(set) var revokedPinRevision: Int64 = 0
     /// The planned ranges whose records have not been read yet. In a real server, separate threads read them.
     package private(set) var plans: [(callID: UInt64, plan: RangePlan)] = []
     /// Whether planned ranges wait for a call of ``readPlans(limit:)``, instead of being read after each iteration.
@@ -118,27 +118,27 @@ package final class SimulatedMember {
     /// Runs one iteration of the core. The work that it produces for the other threads waits for `writeLog` and
     /// `writeBackend`.
     package func iterate() {
-        var effects = core.iterate(&events, now: machineClock.now())
-        wakeAt = effects.wakeAt
-        for work in effects.log { logWork.append(work) }
-        if let batch = effects.commit.take() { backendWork.append(.commit(batch)) }
-        for order in effects.copies { backendWork.append(.copyForClient(order)) }
-        if effects.defragments { backendWork.append(.defragment) }
-        if effects.copiesDatabase { backendWork.append(.copy) }
-        if let snapshot = effects.install { backendWork.append(.install(snapshot)) }
-        if let fetched = effects.replace { backendWork.append(.replace(fetched)) }
-        for path in effects.unwantedFiles { backendWork.append(.remove(path)) }
-        for path in effects.markers { backendWork.append(.mark(path)) }
-        if effects.scrubs { backendWork.append(.scrub) }
-        if let wanted = effects.fetch { fetch = wanted }
-        if !effects.peers.isEmpty { outgoing.append(effects.peers) }
-        hasLeft = hasLeft || effects.hasLeft
-        isRemoved = isRemoved || effects.isRemoved
-        if effects.becameReady { isReady = true }
-        if let error = effects.failure { failure = failure ?? error }
-        for (_, batch) in effects.responses {
+        var output = core.iterate(&events, now: machineClock.now())
+        wakeAt = output.wakeAt
+        for work in output.log { logWork.append(work) }
+        if let batch = output.commit.take() { backendWork.append(.commit(batch)) }
+        for order in output.copies { backendWork.append(.copyForClient(order)) }
+        if output.defragments { backendWork.append(.defragment) }
+        if output.copiesDatabase { backendWork.append(.copy) }
+        if let snapshot = output.install { backendWork.append(.install(snapshot)) }
+        if let fetched = output.replace { backendWork.append(.replace(fetched)) }
+        for path in output.unwantedFiles { backendWork.append(.remove(path)) }
+        for path in output.markers { backendWork.append(.mark(path)) }
+        if output.scrubs { backendWork.append(.scrub) }
+        if let wanted = output.fetch { fetch = wanted }
+        if !output.peers.isEmpty { outgoing.append(output.peers) }
+        hasLeft = hasLeft || output.hasLeft
+        isRemoved = isRemoved || output.isRemoved
+        if output.becameReady { isReady = true }
+        if let error = output.failure { failure = failure ?? error }
+        for (_, batch) in output.responses {
             watchMessages += batch.watches
-            recalledRevision = max(recalledRevision, batch.recalledRevision)
+            revokedPinRevision = max(revokedPinRevision, batch.revokedPinRevision)
             for stages in batch.stages where !batch.responses.contains(where: { $0.callID == stages.callID }) {
                 strayStages.append(stages)
             }
@@ -155,8 +155,8 @@ package final class SimulatedMember {
                 }
             }
         }
-        for line in effects.lines { lines.append(line) }
-        for taken in effects.statistics { statistics = taken.value }
+        for line in output.lines { lines.append(line) }
+        for taken in output.statistics { statistics = taken.value }
         if !holdsPlans { readPlans() }
     }
 

@@ -18,12 +18,12 @@ public struct ApplyChecksum: Sendable, Equatable {
     /// changes the effects of an entry must increase it.
     public static let version = 2
     /// The number of log entries in one checksum interval.
-    public static let window: UInt64 = 1000
+    public static let intervalLength: UInt64 = 1000
     /// The number of finished intervals whose checksums are kept.
     public static let remembered = 16
 
     /// The checksum of one finished interval of the log.
-    public struct Window: Sendable, Equatable {
+    public struct Interval: Sendable, Equatable {
         /// The index of the interval's last entry.
         public var index: LogIndex
         public var hash: UInt32
@@ -45,7 +45,7 @@ public struct ApplyChecksum: Sendable, Equatable {
     }
 
     /// The checksums of the most recent finished intervals, ascending by index.
-    public private(set) var finished: [Window] = []
+    public private(set) var finished: [Interval] = []
     /// The number of the current interval, counted from 0.
     private var number: UInt64 = 0
     /// Whether `crc` covers the current interval from its first entry.
@@ -60,8 +60,8 @@ public struct ApplyChecksum: Sendable, Equatable {
     ///   already begun gets no checksum.
     package init(after index: LogIndex, stored: [UInt8]?) {
         let next = index.rawValue
-        number = next / Self.window
-        guard next % Self.window != 0 else {
+        number = next / Self.intervalLength
+        guard next % Self.intervalLength != 0 else {
             isWhole = true
             return
         }
@@ -82,7 +82,7 @@ public struct ApplyChecksum: Sendable, Equatable {
         out.append(bigEndian: crc.value)
         out.append(UInt8(Self.version))
         assert(
-            index.rawValue % Self.window == 0 || ApplyChecksum(after: index, stored: out).crc == crc,
+            index.rawValue % Self.intervalLength == 0 || ApplyChecksum(after: index, stored: out).crc == crc,
             "the window at entry \(index) cannot be read back")
         return out
     }
@@ -90,7 +90,7 @@ public struct ApplyChecksum: Sendable, Equatable {
     mutating func add(_ bytes: RawSpan) { crc.update(bytes) }
 
     /// Whether the entry at `index` is in a later interval than the current one.
-    func endsBefore(_ index: LogIndex) -> Bool { (max(index.rawValue, 1) - 1) / Self.window != number }
+    func endsBefore(_ index: LogIndex) -> Bool { (max(index.rawValue, 1) - 1) / Self.intervalLength != number }
 
     /// Ends the current interval before the entry at `index`.
     /// - Parameter state: the store's revisions and key count at the end of the interval.
@@ -102,11 +102,11 @@ public struct ApplyChecksum: Sendable, Equatable {
             crc.update(bytes)
         }
         if isWhole {
-            finished.append(Window(index: LogIndex((number + 1) * Self.window), hash: crc.value))
+            finished.append(Interval(index: LogIndex((number + 1) * Self.intervalLength), hash: crc.value))
             if finished.count > Self.remembered { finished.removeFirst() }
         }
         assert(zip(finished, finished.dropFirst()).allSatisfy { $0.index < $1.index }, "windows do not ascend")
-        let next = (index.rawValue - 1) / Self.window
+        let next = (index.rawValue - 1) / Self.intervalLength
         // If intervals were skipped, they contained only configuration changes, or were not applied on this member.
         isWhole = next == number + 1
         number = next
@@ -114,12 +114,12 @@ public struct ApplyChecksum: Sendable, Equatable {
     }
 
     /// Compares the checksums of two members' finished intervals.
-    public static func compare(_ a: [Window], _ b: [Window]) -> Comparison {
+    public static func compare(_ a: [Interval], _ b: [Interval]) -> Comparison {
         var common: LogIndex?
-        for window in a {
-            guard let other = b.first(where: { $0.index == window.index }) else { continue }
-            guard other.hash == window.hash else { return .differ(at: window.index) }
-            common = window.index
+        for interval in a {
+            guard let other = b.first(where: { $0.index == interval.index }) else { continue }
+            guard other.hash == interval.hash else { return .differ(at: interval.index) }
+            common = interval.index
         }
         return common.map { .agree(through: $0) } ?? .unknown
     }

@@ -13,9 +13,9 @@ public final class BackendFile: Sendable {
         /// Opens an existing file without the right to write to it.
         public var isReadOnly = false
         /// The version to record in a newly created file; see `MartletKey.founded`.
-        public var founder: String?
+        public var creatorVersion: String?
         /// Bytes of freed pages that one reader may keep from being reused; a reader that keeps more expires.
-        public var maxHeldBytes = 4 << 30
+        public var maxPinnedBytes = 4 << 30
         /// See `Database.Options.cacheBytes`.
         public var cacheBytes: Int = .max
 
@@ -28,7 +28,7 @@ public final class BackendFile: Sendable {
     private let options: Options
 
     private init(_ database: Database, _ options: Options) {
-        precondition(options.mapCapacity > 0 && options.maxHeldBytes > 0, "no space for the file or its readers")
+        precondition(options.mapCapacity > 0 && options.maxPinnedBytes > 0, "no space for the file or its readers")
         self.database = database
         self.options = options
     }
@@ -46,13 +46,13 @@ public final class BackendFile: Sendable {
 
     /// Opens the file at `path`; does not write to an existing file. Call `createBuckets` before anything but `schema`.
     public static func openUntouched(
-        _ path: String, on disk: any Disk, options: Options = Options(), reader: (any OpeningReader)? = nil
+        _ path: String, on disk: any Disk, options: Options = Options(), reader: (any OpenScanObserver)? = nil
     ) throws(BackendError) -> BackendFile {
         try open(path, on: disk, options: options, finalPath: nil, reader: reader)
     }
 
     private static func open(
-        _ path: String, on disk: any Disk, options: Options, finalPath: String?, reader: (any OpeningReader)? = nil
+        _ path: String, on disk: any Disk, options: Options, finalPath: String?, reader: (any OpenScanObserver)? = nil
     ) throws(BackendError) -> BackendFile {
         do throws(BoltError) {
             var databaseOptions = Database.Options()
@@ -60,7 +60,7 @@ public final class BackendFile: Sendable {
             databaseOptions.readOnly = options.isReadOnly
             databaseOptions.mapCapacity = options.mapCapacity
             databaseOptions.noSync = !options.syncs
-            databaseOptions.maxHeldBytes = options.maxHeldBytes
+            databaseOptions.maxPinnedBytes = options.maxPinnedBytes
             databaseOptions.cacheBytes = options.cacheBytes
             return BackendFile(try Database.open(path, on: disk, options: databaseOptions, reader: reader), options)
         } catch {
@@ -74,19 +74,19 @@ public final class BackendFile: Sendable {
     }
 
     /// Makes the file's content durable, even if the last sync before the start failed, and creates missing buckets. In
-    /// a file that had no buckets it also records `Options.founder`.
+    /// a file that had no buckets it also records `Options.creatorVersion`.
     public func createBuckets() throws(BackendError) {
         do throws(BoltError) {
-            try database.renewMeta()
+            try database.rewriteMetaPage()
             let transaction = try database.beginWrite()
             var missing = 0
             for bucket in BackendBucket.shared where try transaction.bucket(bucket.nameBytes) == nil {
                 try transaction.createBucket(bucket.nameBytes)
                 missing += 1
             }
-            if missing == BackendBucket.shared.count, let founder = options.founder {
+            if missing == BackendBucket.shared.count, let creatorVersion = options.creatorVersion {
                 try transaction.createBucket(BackendBucket.martlet.nameBytes)
-                try transaction.put(MartletKey.founded, Array(founder.utf8), in: BackendBucket.martlet.nameBytes)
+                try transaction.put(MartletKey.founded, Array(creatorVersion.utf8), in: BackendBucket.martlet.nameBytes)
             }
             if missing == 0 { transaction.rollback() } else { try transaction.commit() }
         } catch {
@@ -116,7 +116,7 @@ public final class BackendFile: Sendable {
     }
 
     /// Damage that `open` found and worked around, for the log; nil if there was none.
-    public var notice: String? { database.notice?.description }
+    public var openWarning: String? { database.openWarning?.description }
 
     /// Opens the last committed version of the file for reading.
     /// - Parameter name: the reader's name in `readers`.
@@ -133,13 +133,13 @@ public final class BackendFile: Sendable {
         public var name: String
         /// The number of versions committed after the one that the reader has open.
         public var versionsBehind: UInt64
-        public var heldBytes: Int64
+        public var pinnedBytes: Int64
     }
 
     /// Returns the readers that keep at least `bytes` of freed pages from being reused.
     public func longReaders(holding bytes: Int64) -> [LongReader] {
-        database.readers.filter { $0.heldBytes >= bytes }.map {
-            LongReader(name: $0.name, versionsBehind: $0.versionsBehind, heldBytes: $0.heldBytes)
+        database.readers.filter { $0.pinnedBytes >= bytes }.map {
+            LongReader(name: $0.name, versionsBehind: $0.versionsBehind, pinnedBytes: $0.pinnedBytes)
         }
     }
 
@@ -194,7 +194,7 @@ public final class BackendFile: Sendable {
 
     /// Writes the changes that lie within each bucket's `extent` as one transaction.
     /// - Parameters:
-    ///   - headroom: the free bytes that the file keeps when it shrinks; see ``BufferedBackend/room``.
+    ///   - headroom: the free bytes that the file keeps when it shrinks; see ``BufferedBackend/headroom``.
     ///   - compacts: whether the rows that a compaction has removed are also deleted from, or left out of, the file.
     func write(
         _ changes: BackendChanges, headroom: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
@@ -205,7 +205,7 @@ public final class BackendFile: Sendable {
         }
         do throws(BoltError) {
             let transaction = try database.beginWrite()
-            transaction.keepRoom(headroom)
+            transaction.setHeadroom(headroom)
             do throws(BoltError) {
                 if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)

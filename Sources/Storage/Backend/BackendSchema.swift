@@ -11,7 +11,7 @@ public struct BackendSchema: Sendable, Equatable {
     /// Whether bucket `meta` holds the term of the last applied entry, which etcd writes since 3.5.
     public var hasTerm: Bool
     /// The version of Martlet that created the file; nil for other files.
-    public var founder: String?
+    public var creatorVersion: String?
     /// The last entry whose effects are in the file; 0 for none.
     public var consistentIndex: UInt64
 }
@@ -34,7 +34,7 @@ extension BackendFile {
                 clusterVersion: try text(Array("clusterVersion".utf8), .cluster),
                 storageVersion: try text(MetaKey.storageVersion, .meta),
                 hasTerm: try value(MetaKey.term, .meta) != nil,
-                founder: try text(MartletKey.founded, .martlet),
+                creatorVersion: try text(MartletKey.founded, .martlet),
                 consistentIndex: UInt64(bigEndianBytes: index))
         }
     }

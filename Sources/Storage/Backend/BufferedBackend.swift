@@ -45,7 +45,7 @@ public final class BufferedBackend {
     /// file does not count, because it is reused or returned.
     public var liveBytes: Int { sizeInUse + frozen.byteCount + pending.byteCount }
     /// The file's headroom: the free bytes that it keeps when it shrinks, because they will be filled again.
-    package var room: Int = 0
+    package var headroom: Int = 0
     /// The headroom that the last frozen batch passed to the file.
     private var frozenHeadroom: Int = 0
     /// The number of buffered row removals after which a commit is due.
@@ -53,10 +53,10 @@ public final class BufferedBackend {
     /// The number of commits that have finished since this object was created.
     public private(set) var commits = 0
     /// The checksum over the effects of all entries applied so far.
-    public internal(set) var effects: ApplyChecksum
-    /// Whether an entry is being applied. If so, `effectsStart` is the offset of its first row in the pending rows.
-    var recordsEffects = false
-    var effectsStart = 0
+    public internal(set) var applyChecksum: ApplyChecksum
+    /// Whether an entry is being applied. If so, `checksumStart` is the offset of its first row in the pending rows.
+    var isChecksumming = false
+    var checksumStart = 0
     /// Whether the pending rows hold only a part of their last revision. No commit may begin while this is true.
     package var isInsideRevision: Bool = false
 
@@ -72,7 +72,7 @@ public final class BufferedBackend {
         consistentTerm = Term(try version.unsigned(MetaKey.term, in: .meta) ?? 0)
         committedIndex = LogIndex(index)
         frozenIndex = LogIndex(index)
-        effects = ApplyChecksum(
+        applyChecksum = ApplyChecksum(
             after: LogIndex(index), stored: try version.get(MartletKey.effectsHash, in: .martlet))
     }
 
@@ -145,7 +145,7 @@ public final class BufferedBackend {
     }
 
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
-    public var isReclaiming: Bool { stored.statistics.hasReclaimWork || room < frozenHeadroom }
+    public var isReclaiming: Bool { stored.statistics.hasReclaimWork || headroom < frozenHeadroom }
     /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been
     /// applied there is such a commit even without changes, because the consistent index has moved.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }
@@ -162,7 +162,7 @@ public final class BufferedBackend {
     /// Moves all changes so far into a batch for the next commit. Returns nil if there are no changes, a commit is
     /// running, or a revision is incomplete. O(1) for rows of `key`, O(n log n) for the rest.
     public func freeze() -> CommitBatch? {
-        precondition(!recordsEffects, "a commit would hold a part of an entry")
+        precondition(!isChecksumming, "a commit would hold a part of an entry")
         guard !isCommitting, !isInsideRevision, hasChanges else { return nil }
         precondition(frozen.isEmpty && frozen.rows.isEmpty, "the batch before has not been written")
         precondition(frozenIndex <= consistentIndex, "the consistent index fell from \(frozenIndex)")
@@ -175,7 +175,7 @@ public final class BufferedBackend {
                 term.append(bigEndian: consistentTerm.rawValue)
                 pending.set(.put(term), for: MetaKey.term, in: .meta)
             }
-            if let checksum = effects.encoded(at: consistentIndex) {
+            if let checksum = applyChecksum.encoded(at: consistentIndex) {
                 pending.set(.put(checksum), for: MartletKey.effectsHash, in: .martlet)
             }
         }
@@ -183,8 +183,8 @@ public final class BufferedBackend {
         precondition(pending.isEmpty && pending.byteCount == 0, "the buffer of the batch before was not emptied")
         isCommitting = true
         frozenIndex = consistentIndex
-        frozenHeadroom = room
-        return CommitBatch(changes: frozen, headroom: room)
+        frozenHeadroom = headroom
+        return CommitBatch(changes: frozen, headroom: headroom)
     }
 
     /// Switches reads to another view or copy of the last committed version.

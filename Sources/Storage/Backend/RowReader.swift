@@ -20,7 +20,7 @@ extension BackendFile {
     }
 }
 
-private final class KeyBucketReader: OpeningReader {
+private final class KeyBucketReader: OpenScanObserver {
     let bucket: [UInt8] = BackendBucket.key.nameBytes
     private let rows: any RowReader
 

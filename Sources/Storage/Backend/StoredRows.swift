@@ -5,10 +5,10 @@ internal import MartletEtcdProto
 /// A list of rows of bucket `key` that have been looked up in one version of the file, in the order of the look-ups. A
 /// reader calls `find` to learn their size, `append` to copy them into a response, and then `confirm`.
 package struct StoredRows {
-    private var values: FoundValues
+    private var values: BatchLookup
     private var keys: [UInt8] = []
 
-    package init(in version: StoredVersion) { values = FoundValues(in: version.rows) }
+    package init(in version: StoredVersion) { values = BatchLookup(in: version.rows) }
 
     /// Looks up `rows`, which must not be tombstones, and adds them to the list.
     /// - Returns: their total size when each is encoded as protobuf field `field`.

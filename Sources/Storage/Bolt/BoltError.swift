@@ -23,7 +23,7 @@ public enum BoltError: Error, Equatable, Sendable {
     case invalidOptions(reason: String)
     case writerActive
     case transactionEnded
-    /// The read transaction pinned more than `Database.Options.maxHeldBytes` and was expired.
+    /// The read transaction pinned more than `Database.Options.maxPinnedBytes` and was expired.
     case readerExpired(name: String)
     case bucketNotFound
     case bucketExists

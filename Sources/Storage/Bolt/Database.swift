@@ -16,7 +16,7 @@ public final class Database: Sendable {
     let options: Options
     /// Damage that did not prevent `open`, for the caller to log, or nil if there was none. For example, one meta page
     /// was damaged, and the version on the other meta page was opened.
-    public let notice: BoltError?
+    public let openWarning: BoltError?
     private let state: Mutex<State>
 
     struct State {
@@ -56,14 +56,14 @@ public final class Database: Sendable {
 
     init(
         file: any DiskFile, source: PageSource, options: Options, meta: Meta, previousPageCount: UInt64,
-        space: WriterSpace, notice: BoltError?
+        space: WriterSpace, openWarning: BoltError?
     ) {
         precondition(meta.pageSize == source.pageSize, "page ids would be mapped to wrong offsets")
         precondition(space.fileSize >= Int64(meta.pageCount) * Int64(meta.pageSize), "the file has all pages")
         self.file = file
         self.source = source
         self.options = options
-        self.notice = notice
+        self.openWarning = openWarning
         source.verified.cover(meta.pageCount)
         state = Mutex(State(meta: meta, previousPageCount: previousPageCount, space: space))
     }
@@ -100,7 +100,7 @@ public final class Database: Sendable {
     /// - Parameter name: the backup's name in `readers`.
     /// - Throws: `.closed`.
     public func beginCopy(named name: String = "copy") throws(BoltError) -> HotBackup {
-        precondition(!options.isSecondLook, "which pages are free is unknown")
+        precondition(!options.opensWithoutLock, "which pages are free is unknown")
         let (transaction, free) = try read(named: name, copiesOnly: true)
         return HotBackup(transaction, free: free)
     }
@@ -129,14 +129,14 @@ public final class Database: Sendable {
     /// - Throws: `.writerActive` while there is another one, `.readOnly`, `.failed` after a commit whose outcome is
     ///   unknown, `.closed`.
     public func beginWrite() throws(BoltError) -> WriteTransaction {
-        guard !options.readOnly, !options.isSecondLook else { throw .readOnly(file: path) }
+        guard !options.readOnly, !options.opensWithoutLock else { throw .readOnly(file: path) }
         let (meta, space, reclaimable) = try state.withLock {
             (state) throws(BoltError) -> (Meta, WriterSpace, ReclaimableSpace) in
             guard !state.isClosed else { throw .closed }
             if let failure = state.failure { throw .failed(file: path, reason: failure) }
             guard !state.isWriting else { throw .writerActive }
             state.isWriting = true
-            state.readers.expire(over: options.maxHeldBytes / pageSize, state.space.free)
+            state.readers.expire(over: options.maxPinnedBytes / pageSize, state.space.free)
             // Pages that the last commit freed are still reachable from the older meta page, so they wait for one more
             // commit; and all freed pages wait for the readers whose versions use them.
             let oldest = state.readers.oldest ?? .max
@@ -157,7 +157,7 @@ public final class Database: Sendable {
     ///
     /// Call it before anything relies on the version, such as the removal of the WAL that led to it.
     /// - Throws: as `beginWrite`, and `.disk`.
-    public func renewMeta() throws(BoltError) {
+    public func rewriteMetaPage() throws(BoltError) {
         let transaction = try beginWrite()
         defer { transaction.rollback() }
         guard !options.noSync else { return }

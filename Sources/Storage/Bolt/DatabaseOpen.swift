@@ -9,7 +9,7 @@ extension Database {
     ///   `.checksumError` when neither meta page is valid, `.corrupted` when the pages contradict the format, `.disk`.
     /// - Complexity: O(bytes in use): every page in use is read once, to check it and to find the free ones.
     public static func open(
-        _ path: String, on disk: any Disk, options: Options = .init(), reader: (any OpeningReader)? = nil
+        _ path: String, on disk: any Disk, options: Options = .init(), reader: (any OpenScanObserver)? = nil
     ) throws(BoltError) -> Database {
         guard Layout.isPageSize(options.pageSize) else {
             throw .invalidOptions(
@@ -25,14 +25,16 @@ extension Database {
 
     /// Runs the checks of `open` on a file that is already open, and leaves the file open.
     /// - Returns: a read transaction on the file's newest version.
-    package static func verify(_ file: any DiskFile, reader: any OpeningReader) throws(BoltError) -> ReadTransaction {
+    package static func verify(_ file: any DiskFile, reader: any OpenScanObserver) throws(BoltError) -> ReadTransaction
+    {
         var options: Options = Options()
         options.readOnly = true
         options.mapCapacity = 0
         return try open(file, options: options, reader).beginRead()
     }
 
-    private static func open(_ file: any DiskFile, options: Options, _ reader: (any OpeningReader)?) throws(BoltError)
+    private static func open(_ file: any DiskFile, options: Options, _ reader: (any OpenScanObserver)?)
+        throws(BoltError)
         -> Database
     {
         let size = try onDisk { () throws(DiskError) in try file.size() }
@@ -47,7 +49,7 @@ extension Database {
         reachable.reader = reader
         reachable.requestsPages = size > options.cacheBytes
         let (free, isChecksummed) =
-            options.isSecondLook
+            options.opensWithoutLock
             ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
         var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
         // Count all free pages as newly freed: the previous process may have exited before it vacuumed the file, or may
@@ -55,7 +57,7 @@ extension Database {
         space.vacuum.released(free.freeCount)
         return Database(
             file: file, source: source, options: options, meta: meta,
-            previousPageCount: older?.pageCount ?? meta.pageCount, space: space, notice: damage)
+            previousPageCount: older?.pageCount ?? meta.pageCount, space: space, openWarning: damage)
     }
 
     /// Maps the file and reserves address space for its growth. Reserves less than `wanted` if the process cannot get
@@ -77,7 +79,7 @@ extension Database {
     private static func openOrCreate(
         _ path: String, on disk: any Disk, options: Options
     ) throws(BoltError) -> any DiskFile {
-        if options.isSecondLook { return try onDisk { () throws(DiskError) in try disk.open(path, .read) } }
+        if options.opensWithoutLock { return try onDisk { () throws(DiskError) in try disk.open(path, .read) } }
         if let file = try openExisting(path, on: disk, options: options) { return file }
         // If the database has been set aside, another process is between the two renames that replace it. Creating an
         // empty file now would take the database's place.

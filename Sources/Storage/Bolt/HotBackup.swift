@@ -10,7 +10,7 @@ internal import Synchronization
 /// end has been verified.
 ///
 /// The backup ends with `close()`, or when its last reference is released. It expires when it pins more than
-/// `Database.Options.maxHeldBytes` of pages: `read` then throws `.readerExpired`. Any thread may use it.
+/// `Database.Options.maxPinnedBytes` of pages: `read` then throws `.readerExpired`. Any thread may use it.
 public final class HotBackup: Sendable {
     private let transaction: ReadTransaction
     private let unused: PageSet

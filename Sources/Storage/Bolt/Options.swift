@@ -15,7 +15,7 @@ extension Database {
         /// Opens the file read-only, without taking the lock and without checking the pages, to inspect a file that may
         /// be open elsewhere. The other user may commit at most once before this reader's last transaction ends,
         /// because a second commit reuses pages.
-        public var isSecondLook = false
+        public var opensWithoutLock = false
         /// Omits every sync. A crash of the machine may then lose the whole file.
         public var noSync = false
         /// Stores the freelist with each commit, as bbolt does by default and etcd does not. `open` always recomputes
@@ -29,7 +29,7 @@ extension Database {
         public var vacuumVisits = 1024
         /// The bytes of unused pages that one reader may pin. A reader that pins more expires, so that a leaked reader
         /// cannot make the file grow without limit.
-        public var maxHeldBytes = 4 << 30
+        public var maxPinnedBytes = 4 << 30
         /// The size of the largest file that is expected to stay in the page cache. For a larger file, `open` requests
         /// exactly the pages that it checks, to avoid useless read-ahead.
         public var cacheBytes: Int = .max
@@ -40,7 +40,7 @@ extension Database {
 
 /// Receives the items of one top-level bucket, in key order, while ``Database/open(_:on:options:reader:)`` checks their
 /// pages. The items of an inline bucket are not passed on. Discard the received items if `open` throws.
-public protocol OpeningReader: AnyObject {
+public protocol OpenScanObserver: AnyObject {
     var bucket: [UInt8] { get }
     func read(key: Span<UInt8>, value: Span<UInt8>)
 }
@@ -81,7 +81,7 @@ public struct CommitStatistics: Equatable, Sendable {
     /// The number of pages that were written only to move them, so that the file can shrink.
     public var pagesMoved = 0
     /// The number of bytes by which the file was truncated.
-    public var bytesCut: Int64 = 0
+    public var bytesTruncated: Int64 = 0
     /// The error that prevented the truncation of the file, if any. The commit itself has succeeded.
-    public var cutFailure: DiskError?
+    public var truncationError: DiskError?
 }

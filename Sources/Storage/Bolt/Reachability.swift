@@ -10,7 +10,7 @@ struct Reachability {
     private let known: PageSet
     /// The first page without a checksum that the walk has found, if any.
     private(set) var pageWithoutChecksum: UInt64?
-    var reader: (any OpeningReader)?
+    var reader: (any OpenScanObserver)?
     /// Whether the walk explicitly requests all children of a branch from the disk. A page fault triggers a large
     /// read-ahead, which is wasted if those pages are evicted again before the walk reaches them.
     var requestsPages: Bool = false

@@ -3,7 +3,7 @@ internal import Synchronization
 /// One immutable version of the database, for reading from any thread while commits run.
 ///
 /// While the transaction is open, the pages of its version are not reused, so a long transaction makes the file grow. A
-/// transaction that pins more than `Database.Options.maxHeldBytes` expires. It ends with `close()`, or when the last
+/// transaction that pins more than `Database.Options.maxPinnedBytes` expires. It ends with `close()`, or when the last
 /// reference to it, its buckets and its cursors is released. No thread may read from it after `close()`: such a read
 /// may return newer data or throw.
 public final class ReadTransaction: Sendable {

@@ -30,8 +30,8 @@ public struct ReaderReport: Equatable, Sendable {
     /// The number of versions that were committed after the reader's version.
     public var versionsBehind: UInt64
     /// The bytes of pages that the newest version does not use, and that this reader or an older one pins.
-    public var heldBytes: Int64
-    /// Whether the reader has pinned more than `Database.Options.maxHeldBytes`. Its reads then throw, but its pages
+    public var pinnedBytes: Int64
+    /// Whether the reader has pinned more than `Database.Options.maxPinnedBytes`. Its reads then throw, but its pages
     /// stay pinned until it is closed.
     public var isExpired: Bool
 }
@@ -90,7 +90,7 @@ struct ReaderList {
             ReaderReport(
                 name: reader.name, transactionID: reader.transactionID,
                 versionsBehind: current - reader.transactionID,
-                heldBytes: Int64(free.pendingCount(after: reader.transactionID)) * Int64(pageSize),
+                pinnedBytes: Int64(free.pendingCount(after: reader.transactionID)) * Int64(pageSize),
                 isExpired: reader.isExpired.load(ordering: .relaxed))
         }
     }

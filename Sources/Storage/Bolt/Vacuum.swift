@@ -1,6 +1,6 @@
 /// Decides when to shrink the file by moving pages from its end into free pages, and how far to truncate it.
 ///
-/// A vacuum *pass* (a "sweep" in docs/formats/bolt.md) walks once through all trees in key order, one `VacuumStep` per
+/// A vacuum *pass* (see docs/formats/bolt.md) walks once through all trees in key order, one `VacuumStep` per
 /// commit. It moves every page from `cutoff` on to the lowest free pages, and joins neighbouring leaves that deletes
 /// have left half empty. Pages have no parent pointers, so the walk always descends from the root. After the pass, the
 /// pages beyond the cutoff are free, except for those written in the meantime, and later commits truncate the file.

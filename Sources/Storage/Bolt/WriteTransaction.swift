@@ -91,7 +91,7 @@ public final class WriteTransaction {
 
     /// Sets the free space, in bytes, that vacuuming leaves in the file in addition to the pages in use. It applies to
     /// this commit and all later ones.
-    package func keepRoom(_ bytes: Int) { pages.space.vacuum.headroom = bytes / pages.pageSize }
+    package func setHeadroom(_ bytes: Int) { pages.space.vacuum.headroom = bytes / pages.pageSize }
 
     /// Discards all changes. Does nothing after the transaction has ended.
     public func rollback() {
@@ -243,12 +243,12 @@ public final class WriteTransaction {
         else { return }
         do throws(DiskError) {
             try database.file.truncate(to: length)
-            statistics.bytesCut = pages.space.fileSize - length
+            statistics.bytesTruncated = pages.space.fileSize - length
             pages.space.fileSize = length
         } catch {
             // A failed truncation does not fail the commit, which is already complete.
             pages.space.vacuum.isCutRefused = true
-            statistics.cutFailure = error
+            statistics.truncationError = error
         }
     }
 

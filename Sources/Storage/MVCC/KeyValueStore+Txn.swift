@@ -88,14 +88,14 @@ extension KeyValueStore {
     // MARK: Before execution
 
     /// Performs the reads that decide the outcome of a `TxnRequest` as a dry run, which changes nothing.
-    package func rehearseTxn(_ request: [UInt8]) throws(StoreError) {
+    package func dryRunTxn(_ request: [UInt8]) throws(StoreError) {
         guard !isWriting else { return }
         let command = try decoding { () throws(WireError) in try TxnCommand(request) }
         _ = try checkedPath(of: command, in: request, after: nil)
     }
 
     /// Performs the reads that decide the outcome of a `PutRequest` as a dry run, which changes nothing.
-    package func rehearsePut(_ request: [UInt8]) throws(StoreError) {
+    package func dryRunPut(_ request: [UInt8]) throws(StoreError) {
         guard !isWriting else { return }
         try check(try decoding { () throws(WireError) in try PutCommand(request) }, in: request)
     }

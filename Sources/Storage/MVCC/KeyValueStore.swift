@@ -35,7 +35,7 @@ public final class KeyValueStore {
     /// How many further compactions record a hash for a corruption check, although the store is large.
     package var hashedCompactions: Int = 0
     /// The record of which prefixes use the store's space, or nil if the store's owner does not need one. See
-    /// ``surveyRows(limit:isFetched:)``.
+    /// ``scanRows(limit:isFetched:)``.
     package var ledger: SpaceLedger?
     public internal(set) var counters = StoreCounters()
     /// Reusable memory for rows that are decoded.
@@ -67,7 +67,7 @@ public final class KeyValueStore {
 
     /// An estimate of how long reading all rows may take on a slow disk, queued after other such reads. It is zero for
     /// a small store.
-    package var longestReading: Duration { .seconds(backend.sizeInUse / (16 << 20) + keyCount / 50_000) }
+    package var fullScanTimeout: Duration { .seconds(backend.sizeInUse / (16 << 20) + keyCount / 50_000) }
 
     // MARK: Transactions
 

@@ -18,13 +18,13 @@ public struct ReadBudget: Sendable {
     /// - Parameters:
     ///   - units: the work allowed. A unit is a result of up to 1 KiB or work of the same duration, less than a
     ///     microsecond.
-    ///   - window: the part size: the number of bytes of one response that are read at a time.
-    public init(units: Int, window: Int = .max) {
-        precondition(units >= 0 && window >= 0, "a budget of \(units) units and \(window) bytes")
+    ///   - partSize: the part size: the number of bytes of one response that are read at a time.
+    public init(units: Int, partSize: Int = .max) {
+        precondition(units >= 0 && partSize >= 0, "a budget of \(units) units and \(partSize) bytes")
         let (keys, overflow) = units.multipliedReportingOverflow(by: ReadBudget.keysPerUnit)
         total = overflow ? .max : keys
         left = total
-        self.partSize = window
+        self.partSize = partSize
     }
 
     public var isSpent: Bool { left <= 0 || responseCapacity < 0 }

@@ -2,7 +2,7 @@ internal import Base
 internal import MartletEtcdProto
 
 /// An account of how many bytes of the store's rows each key prefix uses, and how many bytes a compaction would free.
-/// The ledger is derived by scanning the rows (``KeyValueStore/surveyRows(limit:isFetched:)``), so all members arrive
+/// The ledger is derived by scanning the rows (``KeyValueStore/scanRows(limit:isFetched:)``), so all members arrive
 /// at the same sums. Only the marks, from which each prefix's growth counts, are stored in the backend.
 package struct SpaceLedger: Sendable {
     /// The space that the rows of one key prefix use, including their history.
@@ -80,7 +80,7 @@ package struct SpaceLedger: Sendable {
 
     /// The prefix that has grown most since the first scan was complete, or the largest if none has grown by a fiftieth
     /// of the store. A nil `prefix` stands for all prefixes without an account of their own. O(accounts).
-    package var filling: (prefix: [UInt8]?, bytes: Int) {
+    package var fastestGrowingPrefix: (prefix: [UInt8]?, bytes: Int) {
         func rank(_ account: Account) -> (Int, Int) {
             let growth: Int = account.bytes - account.scanned
             return (growth > bytes / 50 ? growth : 0, account.bytes)

@@ -55,7 +55,7 @@ public final class SegmentPipeline: Sendable {
     /// the prepared segment. The other half stays in reserve for deletions and compactions, so the disk does not count
     /// as full. The next cut needs the whole segment again.
     /// - Returns: false if there was nothing to free.
-    package func lendRoom() -> Bool {
+    package func releaseSpareSpace() -> Bool {
         if removed.freeAll() { return true }
         return state.withLock { state in
             guard let ready = state.ready, ready.size == size, (try? ready.file.truncate(to: size / 2)) != nil else {
@@ -70,7 +70,7 @@ public final class SegmentPipeline: Sendable {
     /// not need.
     /// - Returns: false if there is no such segment. The log's next save then frees the unwritten part of its last
     ///   segment.
-    public func makeRoom() -> Bool {
+    public func freeSegment() -> Bool {
         let isFreed = state.withLock { state in
             if state.closed { return false }
             if let ready = state.ready.take() {

@@ -48,9 +48,11 @@ public struct ClientAccount: Sendable {
         var awaitsInput: Bool { input + credit > 0 && !waitsForCredit && !request.isComplete }
         var responseBytes: Int { min(granted, output) + reserved }
         /// The bytes of input beyond the stream's credit, plus the bytes of output beyond its grant.
-        var unasked: Int { max(0, input - credit) + max(0, output - granted) }
+        var uncredited: Int { max(0, input - credit) + max(0, output - granted) }
 
-        func isStalled(at now: Int64) -> Bool { (output > 0 || awaitsInput) && now - since >= ClientLimits.patience }
+        func isStalled(at now: Int64) -> Bool {
+            (output > 0 || awaitsInput) && now - since >= ClientLimits.stallTimeout
+        }
     }
 
     /// A queue of requests that wait for admission. Short and long requests have separate lanes, so that a flood of one
@@ -65,9 +67,9 @@ public struct ClientAccount: Sendable {
         var since: Int64 = 0
     }
 
-    public private(set) var held: Holdings = Holdings()
+    public private(set) var held: MemoryUsage = MemoryUsage()
     /// Whether every request gets a flow-control window for its whole length. The connection sets this once
-    /// ``isJammed(at:)`` is true. Input beyond a request's credit then counts as ``Holdings/unasked``.
+    /// ``isJammed(at:)`` is true. Input beyond a request's credit then counts as ``MemoryUsage/uncredited``.
     public var opensAllWindows: Bool = false
     private let budget: ClientLimits.Budget
     private let largestMessage: Int
@@ -104,7 +106,7 @@ public struct ClientAccount: Sendable {
     }
 
     /// Counts memory that is not part of a message, such as headers. Pass a negative number to release that memory.
-    public mutating func count(unasked bytes: Int) { held.unasked += bytes }
+    public mutating func count(uncredited bytes: Int) { held.uncredited += bytes }
 
     /// Counts the memory of a call that the service is working on. Pass 1 for `times` when the call begins, and -1 when
     /// it ends.
@@ -116,23 +118,23 @@ public struct ClientAccount: Sendable {
 
     /// Returns whether a stream must be refused because too much input has arrived without credit.
     public func isExcessive(_ slot: Int, _ level: MemoryLevel) -> Bool {
-        held.unasked > level.unaskedShare && streams[slot].input > buffer(of: slot)
+        held.uncredited > level.uncreditedShare && streams[slot].input > buffer(of: slot)
     }
 
     @inline(__always)
-    private func holdings(of stream: Stream) -> Holdings {
+    private func usage(of stream: Stream) -> MemoryUsage {
         let oversized: Int = stream.responseBytes > budget.largestResponse ? stream.responseBytes : 0
-        return Holdings(
-            requests: stream.credit, responses: stream.responseBytes - oversized, unasked: stream.unasked,
+        return MemoryUsage(
+            requests: stream.credit, responses: stream.responseBytes - oversized, uncredited: stream.uncredited,
             oversized: oversized)
     }
 
     private mutating func change(_ slot: Int, _ body: (inout Stream) -> Void) {
         var stream: Stream = streams[slot]
-        let others: Holdings = held - holdings(of: stream)
+        let others: MemoryUsage = held - usage(of: stream)
         body(&stream)
         streams[slot] = stream
-        held = others + holdings(of: stream)
+        held = others + usage(of: stream)
     }
 
     // MARK: Requests
@@ -154,7 +156,7 @@ public struct ClientAccount: Sendable {
     /// Returns whether new streams should get narrow flow-control windows. Each waiting request can fill its initial
     /// window, and those bytes add up.
     public func needsNarrowWindows(hasThem: Bool) -> Bool {
-        isWaiting && (hasThem || held.unasked > 2 * budget.streamWindow)
+        isWaiting && (hasThem || held.uncredited > 2 * budget.streamWindow)
     }
 
     /// Records that more bytes of a request have arrived, and queues the request if it is new.
@@ -239,7 +241,7 @@ public struct ClientAccount: Sendable {
     /// - Returns: false when the output has to wait; nothing has changed then.
     public mutating func reserve(_ bytes: Int, for slot: Int, _ level: MemoryLevel) -> Bool {
         let former: Int = streams[slot].reserved
-        let others: Holdings = level.held - held
+        let others: MemoryUsage = level.held - held
         hold(0, for: slot)
         let level = MemoryLevel(budget, held: others + held)
         let hasCapacity: Bool =
@@ -269,7 +271,7 @@ public struct ClientAccount: Sendable {
             : stream.responseBytes + bytes <= budget.largestResponse
                 && (fits(response: bytes, level)
                     || bytes > ClientLimits.frameBytes && level.free(level.held.responses) - bytes >= budget.unshared)
-        guard hasCapacity || stream.reserved > 0 else { return held.unasked + bytes <= level.unaskedShare }
+        guard hasCapacity || stream.reserved > 0 else { return held.uncredited + bytes <= level.uncreditedShare }
         change(slot) {
             $0.granted = min($0.granted, $0.output) + max($0.reserved, bytes)
             $0.reserved = 0
@@ -300,7 +302,7 @@ public struct ClientAccount: Sendable {
     /// Returns the stalled streams that hold memory of an exhausted pool, and how many such bytes they hold.
     /// O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
-        func bytes(_ slot: Int) -> Int { level.scarce(of: holdings(of: streams[slot])) }
+        func bytes(_ slot: Int) -> Int { level.scarce(of: usage(of: streams[slot])) }
         let slots: [Int] = streams.indices.filter { isEvictable(streams[$0], at: now) && bytes($0) > 0 }
         return (slots, slots.reduce(0) { $0 + bytes($1) })
     }
@@ -311,14 +313,14 @@ public struct ClientAccount: Sendable {
     private func isEvictable(_ stream: Stream, at now: Int64) -> Bool {
         let time: Int64 = now - stream.credited.time
         let bytes: Int = received - stream.credited.received
-        let trickles: Bool = time >= 2 * ClientLimits.patience && bytes < time / ClientLimits.slowestByte
+        let trickles: Bool = time >= 2 * ClientLimits.stallTimeout && bytes < time / ClientLimits.slowestByte
         return stream.isStalled(at: now) || stream.ticket != 0 && !stream.request.isComplete && trickles
     }
 
     /// Returns whether requests that have credit are stuck behind requests that have none. This happens when a proxy
     /// forwards frames strictly in order.
     public func isJammed(at now: Int64) -> Bool {
-        let quiet: [Int] = [0, 1].filter { now - lanes[$0].since >= ClientLimits.patience }
+        let quiet: [Int] = [0, 1].filter { now - lanes[$0].since >= ClientLimits.stallTimeout }
         return !opensAllWindows && quiet.contains { !blockers(in: lanes[$0], at: now).isEmpty }
     }
 
@@ -327,7 +329,7 @@ public struct ClientAccount: Sendable {
     /// help.
     /// - Parameter isReading: whether the client still reads output from the connection as a whole.
     public mutating func takeBlockers(isReading: @autoclosure () -> Bool, at now: Int64) -> [Int] {
-        let requests: [Int] = (0..<2).flatMap { blockers(in: lanes[$0], at: now - 2 * ClientLimits.patience) }
+        let requests: [Int] = (0..<2).flatMap { blockers(in: lanes[$0], at: now - 2 * ClientLimits.stallTimeout) }
         guard exchange(&lacksResponseCapacity, with: false), isReading() else { return requests }
         let holders: [Int] = streams.indices.filter { streams[$0].responseBytes > ClientLimits.frameBytes }
         return holders.allSatisfy { streams[$0].isStalled(at: now) } ? requests + holders : requests

@@ -37,10 +37,10 @@ public enum ClientLimits {
     /// The size up to which a read's response is sent without a memory reservation.
     public static let smallResponseBytes: Int = callBytes / 2
     /// The largest part size for a read: the most bytes of its response that are read from the store at a time.
-    public static let largestWindow: Int = 1 << 20
+    public static let largestPart: Int = 1 << 20
     /// The part size for a write's response while the write is applied. The rest of a longer response is read later,
     /// with the part size of its call.
-    public static let appliedWindow: Int = 4 * smallestPart
+    public static let applyPartBytes: Int = 4 * smallestPart
     /// The smallest part size for the later parts of a response, and for a watch. Each part costs one request to the
     /// member.
     public static let smallestPart: Int = 2 * frameBytes
@@ -50,7 +50,7 @@ public enum ClientLimits {
     /// An event loop publishes its memory use to the other loops once that use has changed by this many bytes.
     public static let publishedBytes: Int = 64 << 10
     /// The stall timeout: a stream that makes no progress for this many nanoseconds is *stalled*.
-    public static let patience: Int64 = 5_000_000_000
+    public static let stallTimeout: Int64 = 5_000_000_000
     /// The nanoseconds that one byte takes at 0.8 Mbit/s. A slower connection may lose its incomplete requests when
     /// memory runs out.
     static let slowestByte: Int64 = 10_000
@@ -77,7 +77,7 @@ public enum ClientLimits {
 
         public init(bytes: Int) { self.bytes = bytes }
 
-        /// The most bytes that one pool of ``Holdings`` may hold.
+        /// The most bytes that one pool of ``MemoryUsage`` may hold.
         public var pool: Int { bytes / 4 * 3 }
         /// The bytes of a pool that the connections' shares leave free, for the oldest request or response of each
         /// connection.

@@ -1,36 +1,36 @@
 /// The bytes of memory held for clients, by pool. No single pool may fill the whole budget, so an exhausted pool leaves
 /// capacity for the others.
-public struct Holdings: Equatable, Sendable {
+public struct MemoryUsage: Equatable, Sendable {
     /// The bytes of request buffers that have credit, plus the bytes charged for calls in flight.
     public var requests: Int
     /// The bytes of unsent responses that were granted memory.
     public var responses: Int
     /// The bytes received without credit, plus the bytes of responses that could not wait for memory.
-    public var unasked: Int
+    public var uncredited: Int
     /// The bytes of very long responses. One such response may exceed the whole budget, so they are counted outside the
     /// budget.
     public var oversized: Int
 
-    @inlinable public init(requests: Int = 0, responses: Int = 0, unasked: Int = 0, oversized: Int = 0) {
+    @inlinable public init(requests: Int = 0, responses: Int = 0, uncredited: Int = 0, oversized: Int = 0) {
         self.requests = requests
         self.responses = responses
-        self.unasked = unasked
+        self.uncredited = uncredited
         self.oversized = oversized
     }
 
-    @inlinable public static func == (a: Holdings, b: Holdings) -> Bool {
-        (a.requests, a.responses, a.unasked, a.oversized) == (b.requests, b.responses, b.unasked, b.oversized)
+    @inlinable public static func == (a: MemoryUsage, b: MemoryUsage) -> Bool {
+        (a.requests, a.responses, a.uncredited, a.oversized) == (b.requests, b.responses, b.uncredited, b.oversized)
     }
 
-    @inlinable public var magnitude: Int { abs(requests) + abs(responses) + abs(unasked) + abs(oversized) }
+    @inlinable public var magnitude: Int { abs(requests) + abs(responses) + abs(uncredited) + abs(oversized) }
 
-    @inlinable public static func + (a: Holdings, b: Holdings) -> Holdings { a.adding(b, times: 1) }
-    @inlinable public static func - (a: Holdings, b: Holdings) -> Holdings { a.adding(b, times: -1) }
+    @inlinable public static func + (a: MemoryUsage, b: MemoryUsage) -> MemoryUsage { a.adding(b, times: 1) }
+    @inlinable public static func - (a: MemoryUsage, b: MemoryUsage) -> MemoryUsage { a.adding(b, times: -1) }
 
-    @inlinable func adding(_ other: Holdings, times: Int) -> Holdings {
-        Holdings(
+    @inlinable func adding(_ other: MemoryUsage, times: Int) -> MemoryUsage {
+        MemoryUsage(
             requests: requests + times * other.requests, responses: responses + times * other.responses,
-            unasked: unasked + times * other.unasked, oversized: oversized + times * other.oversized)
+            uncredited: uncredited + times * other.uncredited, oversized: oversized + times * other.oversized)
     }
 }
 
@@ -38,9 +38,9 @@ public struct Holdings: Equatable, Sendable {
 /// ``ClientAccount`` gets this value with each decision, and knows nothing else about other connections.
 public struct MemoryLevel: Sendable {
     public let budget: ClientLimits.Budget
-    public var held: Holdings
+    public var held: MemoryUsage
 
-    @inlinable public init(_ budget: ClientLimits.Budget, held: Holdings) {
+    @inlinable public init(_ budget: ClientLimits.Budget, held: MemoryUsage) {
         self.budget = budget
         self.held = held
     }
@@ -48,7 +48,7 @@ public struct MemoryLevel: Sendable {
     /// Returns the bytes that a pool may still take, within both its own limit and the whole budget.
     /// - Parameter pool: the bytes that the pool holds now.
     func free(_ pool: Int) -> Int {
-        min(budget.pool - pool, budget.bytes - held.requests - held.responses - held.unasked)
+        min(budget.pool - pool, budget.bytes - held.requests - held.responses - held.uncredited)
     }
 
     /// Returns the bytes that one connection may hold of a pool that now holds `pool` bytes. The share is a fraction of
@@ -65,15 +65,15 @@ public struct MemoryLevel: Sendable {
     /// - Parameters:
     ///   - readers: the reads in progress, of all clients.
     ///   - own: the bytes of responses that the reader's connection holds.
-    public func window(readers: Int, holding own: Int) -> Int {
+    public func partSize(readers: Int, holding own: Int) -> Int {
         let part: Int = (share(held.responses) - own) / (8 * max(32, readers))
-        return min(max(part, ClientLimits.smallResponseBytes / 2), ClientLimits.largestWindow)
+        return min(max(part, ClientLimits.smallResponseBytes / 2), ClientLimits.largestPart)
     }
 
     /// One connection's share of the pool for bytes received without credit. It is larger than the other shares,
     /// because calls that exceed it are refused instead of delayed.
-    public var unaskedShare: Int {
-        max(free(held.unasked) - budget.lastReserve, free(held.unasked) / 4, budget.guaranteed)
+    public var uncreditedShare: Int {
+        max(free(held.uncredited) - budget.lastReserve, free(held.uncredited) / 4, budget.guaranteed)
     }
 
     /// Returns the credit (the buffer size) that a request needs next: a multiple of the bytes that have arrived. Each
@@ -91,10 +91,10 @@ public struct MemoryLevel: Sendable {
         free(held.requests) - more >= budget.lastReserve + Int(rest * Double(budget.shortage - budget.lastReserve))
     }
 
-    /// Returns the bytes of `holdings` that belong to exhausted pools.
-    public func scarce(of holdings: Holdings) -> Int {
+    /// Returns the bytes of `usage` that belong to exhausted pools.
+    public func scarce(of usage: MemoryUsage) -> Int {
         func part(_ own: Int, _ pool: Int) -> Int { free(pool) < budget.shortage ? own : 0 }
-        return part(holdings.requests, held.requests) + part(holdings.responses, held.responses)
-            + part(holdings.unasked, held.unasked) + (held.oversized >= budget.pool ? holdings.oversized : 0)
+        return part(usage.requests, held.requests) + part(usage.responses, held.responses)
+            + part(usage.uncredited, held.uncredited) + (held.oversized >= budget.pool ? usage.oversized : 0)
     }
 }

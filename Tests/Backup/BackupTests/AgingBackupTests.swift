@@ -13,7 +13,7 @@ import Testing
     private final class Run {
         let world: BackupWorld
         private(set) var faults: [String] = []
-        private(set) var counts: (restored: Int, offshoots: Int) = (0, 0)
+        private(set) var counts: (restored: Int, partialCopies: Int) = (0, 0)
         private var random: SeededGenerator
         private let hosts: [BackupWorld.Host]
         /// Gets the first host's files, and removes none.
@@ -78,14 +78,14 @@ import Testing
                 try mirror.write(source.open(path), size: 0, to: path)
             }
             expect(state, at: .newest, in: mirror)
-            counts.offshoots += AgingBackupTests.offshoots(in: mirror).count
+            counts.partialCopies += AgingBackupTests.partialCopies(in: mirror).count
         }
 
         private func checkThatOthersArrive() throws {
             for host in hosts {
                 for _ in 0..<6 { try world.keepHouse(host) }
                 let stored: Set<String> = Set(world.store.list())
-                let lacking: [String] = try BackupLocation(directory: host.directory).lines()
+                let lacking: [String] = try BackupLocation(directory: host.directory).timelines()
                     .flatMap { $0.chain.flatMap($0.storedPaths) }
                     .filter { path in !stored.contains(path) && !world.store.contents.withLock { $0.refuses(path) } }
                 if !lacking.isEmpty { faults.append("refused objects hold up \(lacking)") }
@@ -109,7 +109,7 @@ import Testing
             if let last = states.last { expect(last.state, at: .newest, in: world.store) }
         }
 
-        private func mirrorEnd() throws -> Int64 { try BackupLocation(mirror).lines().last?.endTime ?? 0 }
+        private func mirrorEnd() throws -> Int64 { try BackupLocation(mirror).timelines().last?.endTime ?? 0 }
 
         private func expect(_ state: BackupWorld.State, at target: RestoreChoice.Target, in store: any FileStore) {
             counts.restored += 1
@@ -120,9 +120,9 @@ import Testing
     }
 
     /// Their merged files, the newest first.
-    private static func offshoots(in store: MemoryStore) -> [BackupName] {
+    private static func partialCopies(in store: MemoryStore) -> [BackupName] {
         var found: [BackupName] = []
-        _ = BackupLine.all(store.list(), at: BackupLocation(store)) { merged, _ in
+        _ = Timeline.all(store.list(), at: BackupLocation(store)) { merged, _ in
             found += merged.chain
             return true
         }
@@ -131,18 +131,18 @@ import Testing
 
     @Test func everyMomentRestoresWithItsUsersAndEveryTroubleEnds() throws {
         let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
-        var total: (restored: Int, offshoots: Int, thinned: Int, refusals: Int) = (0, 0, 0, 0)
+        var total: (restored: Int, partialCopies: Int, thinned: Int, refusals: Int) = (0, 0, 0, 0)
         for seed in first..<first + (isSoak ? 200 : 4) {
             let run: Run = try Run(seed: seed)
             try run.play()
             #expect(run.faults.isEmpty, "seed \(seed): \(run.faults.prefix(5).joined(separator: "\n"))")
             total = (
-                total.restored + run.counts.restored, total.offshoots + run.counts.offshoots,
+                total.restored + run.counts.restored, total.partialCopies + run.counts.partialCopies,
                 total.thinned + run.world.thinned, total.refusals + run.world.store.contents.withLock { $0.refusals }
             )
         }
         print("aging backup: \(total)")
-        #expect(total.restored > 100 && total.offshoots > 10 && total.thinned > 10 && total.refusals > 50)
+        #expect(total.restored > 100 && total.partialCopies > 10 && total.thinned > 10 && total.refusals > 50)
     }
 
     /// The directory's oldest snapshot is one that the store has never taken.
@@ -184,7 +184,7 @@ import Testing
         }
         var thinning: Thinning = Thinning(keeping: 1, span: 60_000)
         let writer: BackupWriter = try #require(host.process?.writer)
-        let (removed, damaged): (Int, [BackupDamage]) = try thinning.thin(writer.location.lines(), in: writer)
+        let (removed, damaged): (Int, [BackupDamage]) = try thinning.thin(writer.location.timelines(), in: writer)
         #expect(removed == (cause == "sound" ? 1 : 0) && damaged.count == (cause.hasPrefix("damaged") ? 1 : 0))
     }
 
@@ -235,17 +235,17 @@ import Testing
             try copyAllButSecondParts(from: source, to: mirror)
             mirror.contents.withLock { $0.opened = 0 }
             #expect(try world.restore(.newest, from: mirror).puts == world.cluster.puts)
-            let recent: [BackupLine] = try #require(host.process?.writer).recentLines()
+            let recent: [Timeline] = try #require(host.process?.writer).recentLines()
             counts.append((mirror.contents.withLock { $0.opened }, recent.flatMap(\.files).count))
         }
-        let lines: [BackupLine] = BackupLine.all(mirror.list(), at: BackupLocation(mirror))
-        #expect(lines.count == 1 && Self.offshoots(in: mirror).count > 120)
+        let lines: [Timeline] = Timeline.all(mirror.list(), at: BackupLocation(mirror))
+        #expect(lines.count == 1 && Self.partialCopies(in: mirror).count > 120)
         #expect(counts.allSatisfy { $0.opened < 70 && $0.recent < 80 }, "\(counts)")
 
         // As under a lost key: the newest offshoots may be forks, and so may the one that has the target.
         mirror.contents.withLock { $0.isDenying = true }
-        let (location, oldest) = (BackupLocation(mirror), Self.offshoots(in: mirror).last)
-        #expect(try location.lines().count == 33)
-        #expect(try location.lines { $0 == oldest }.count == 34)
+        let (location, oldest) = (BackupLocation(mirror), Self.partialCopies(in: mirror).last)
+        #expect(try location.timelines().count == 33)
+        #expect(try location.timelines { $0 == oldest }.count == 34)
     }
 }

@@ -95,7 +95,7 @@ import Testing
             let (local, store) = (DirectoryStore(path), MemoryStore())
             for file in try local.list() { try store.write(local.open(file), size: 0, to: file) }
             let location = BackupLocation(store)
-            let end = try LineEnd(#require(location.lines().last))
+            let end = try TimelineEnd(#require(location.timelines().last))
             #expect(try !BackupRestore(location).isContradicted(end, by: path + ".db", upTo: nil))
             store.contents.withLock { $0.isDenying = true }
             #expect(throws: BackupDamage.self) {
@@ -128,7 +128,7 @@ import Testing
             for (keep, left) in [("1h", 2), ("0s", isTwin ? 2 : 1)] {
                 let pruned = try await shell("martletctl backup prune \(path) --yes --keep \(keep)")
                 #expect(pruned.status == (isTwin ? 1 : 0), "\(pruned.errorText)")
-                let listed = try BackupLocation(directory: path).lines()
+                let listed = try BackupLocation(directory: path).timelines()
                 #expect(listed.count == left)
             }
         }
@@ -276,7 +276,8 @@ import Testing
             try await backup.claim(revision, remotely: true)
             try await eventually(backup.log) {
                 try isTwin
-                    ? backup.log.contains("is of another cluster") : BackupLocation(directory: path).lines().count == 1
+                    ? backup.log.contains("is of another cluster")
+                    : BackupLocation(directory: path).timelines().count == 1
             }
             #expect(try files("snapshot-", in: path).count == (isTwin ? 2 : 1))
             let result = try await shell("martletctl backup get \(path) a --identity \(new.file)")

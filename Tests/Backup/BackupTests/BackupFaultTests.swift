@@ -12,7 +12,7 @@ import Testing
         let compactRevision = Mutex<Int64>(0)
 
         /// The sampled revisions that the backup holds, each with its history.
-        func covered(by stretches: [RunningBackup.Stretch]) -> [(Int64, String)] {
+        func covered(by stretches: [RunningBackup.RestorableRange]) -> [(Int64, String)] {
             pages.withLock { $0.keys.sorted() }.compactMap { revision in
                 stretches.last { ($0.firstRevision...$0.lastRevision).contains(revision) }.map {
                     (revision, $0.history)

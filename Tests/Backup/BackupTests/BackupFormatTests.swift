@@ -161,7 +161,7 @@ import Testing
             position.users = UsersVersion(revision: UInt64(number()), isEnabled: random.chance(1, in: 2))
             position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
             position.usersChecksum = UsersChecksum(rawValue: random.chance(1, in: 2) ? random.next() : 0)
-            if random.chance(1, in: 2) { position.rivals = number()...1 << 47 }
+            if random.chance(1, in: 2) { position.conflicts = number()...1 << 47 }
             var beat = Heartbeat(history: number(), at: position, time: number())
             (beat.isFinal, beat.confirmed, beat.stored) = (random.chance(1, in: 2), number(), number())
             beat.base = random.chance(1, in: 2) ? random.next() : 0
@@ -190,8 +190,8 @@ import Testing
                 random.next(), random.next(), .max
             )
             header.position.origin = BackupOrigin(history: number(), revision: number(), raftIndex: random.next())
-            (header.position.predecessor, header.position.isJudged) = (random.next(), true)
-            header.position.rivals = header.position.time / 2...header.position.time
+            (header.position.predecessor, header.position.isLineageChecked) = (random.next(), true)
+            header.position.conflicts = header.position.time / 2...header.position.time
             header.position.usersChecksum = UsersChecksum(rawValue: random.next())
             header.position.usersCheck = try #require(UsersCheck(rawValue: random.next() % 4))
             (header.position.outageTime, header.position.outageRevision) = (number(), number())

@@ -257,8 +257,10 @@ import Testing
                         dataDirectory: "\(number == 0 ? disk.directory : directory)/m\(number)",
                         arguments: ["--wal-dir=\(directory)/wal\(number)"])
                 }
-                let founders = all.indices.map { "m\($0)=\(all[$0].peerURL)" }.joined(separator: ",")
-                for number in all.indices { (all[number].name, all[number].initialCluster) = ("m\(number)", founders) }
+                let initialMembers = all.indices.map { "m\($0)=\(all[$0].peerURL)" }.joined(separator: ",")
+                for number in all.indices {
+                    (all[number].name, all[number].initialCluster) = ("m\(number)", initialMembers)
+                }
                 var servers = try all.map { try TestServer(martlet, $0) }
                 for server in servers { _ = try await server.everything() }
                 await servers[1].crash()

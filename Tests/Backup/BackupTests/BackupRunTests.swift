@@ -143,7 +143,7 @@ import Testing
             await backup.kill()
             var thinning = Thinning(keeping: 1, span: 3_600_000)
             let writer = try BackupWriter(path)
-            #expect(try thinning.thin(writer.location.lines(), in: writer).removed == 1)
+            #expect(try thinning.thin(writer.location.timelines(), in: writer).removed == 1)
             for (revision, users, lease) in states {
                 let found = try await withRestored(path, ["--revision=\(revision)"], on: server.program) {
                     try await $0.ctl("user list") + $0.ctl("lease timetolive \(lease)")

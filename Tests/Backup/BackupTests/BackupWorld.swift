@@ -220,10 +220,10 @@ final class BackupWorld {
     ///   - usersOnly: whether a change of the users gets only its mark.
     ///   - receivedAt: when the snapshot for such a mark has arrived, if that was before the changes.
     ///   - sending: whether the new files of the chain reach the store at once.
-    ///   - hasRoom: false if all snapshots fail.
+    ///   - hasSpace: false if all snapshots fail.
     func record(
         _ host: Host, snapshot isDue: Bool = false, usersOnly: Bool = false, receivedAt: Int64? = nil,
-        sending: Bool = true, hasRoom: Bool = true
+        sending: Bool = true, hasSpace: Bool = true
     ) throws {
         wait(1)
         guard var memory = host.memory, let (writer, copier) = host.process else { return }
@@ -235,7 +235,7 @@ final class BackupWorld {
             let after: Int64 = max(1, cluster.head.revision - 3, cluster.compacted)
             let history: Int64 = try writer.nextHistory(at: now + host.clockOffset)
             memory.recording = Recording(history: history, of: cluster.head, after: after, recipients: 0)
-            if !marksHaveState { memory.recording?.record(BackupOrigin(), isJudged: false) }
+            if !marksHaveState { memory.recording?.record(BackupOrigin(), isLineageChecked: false) }
             (memory.snapshot, host.uncopied) = (nil, [])
             found = stride(from: after + 1, through: cluster.head.revision, by: 1).map { changes(at: $0) }
         }
@@ -257,7 +257,7 @@ final class BackupWorld {
         var content: [UInt8] = Array("\(([cluster.state.users] + cluster.puts).map { "\($0) " }.joined())#".utf8)
         content += UInt64(CRC32C.checksum(content)).bigEndianBytes
         var link: ChainLink?
-        if hasRoom, isDue || recording.doubtsUsers || memory.snapshot?.position.users != users {
+        if hasSpace, isDue || recording.doubtsUsers || memory.snapshot?.position.users != users {
             let row: MarkedState.Row = MarkedState.Row(
                 bucket: Array("auth".utf8), key: Array("authRevision".utf8), value: users.revision.bigEndianBytes)
             let user = MarkedState.Row(
@@ -265,10 +265,10 @@ final class BackupWorld {
                 value: UInt64(cluster.state.users).bigEndianBytes + [cluster.salt])
             let state: MarkedState = MarkedState(
                 revision: cluster.head.revision, time: receivedAt ?? time, steps: recording.steps, rows: [row, user])
-            if marksHaveState, judges, !recording.durable.isJudged {
+            if marksHaveState, judges, !recording.durable.isLineageChecked {
                 var position = recording.durable
                 (position.users, position.usersChecksum) = (users, state.usersChecksum)
-                recording.record(try verdict(at: position, of: copier), isJudged: true)
+                recording.record(try verdict(at: position, of: copier), isLineageChecked: true)
             }
             link = recording.mark((content, time), with: marksHaveState ? state : nil, at: time)
         }
@@ -301,7 +301,7 @@ final class BackupWorld {
     private func verdict(at position: BackupPosition, of copier: Copier) throws -> BackupOrigin {
         var position = position
         try store.locked(before: isEncrypted ? .max : 0) {
-            try position.judge(after: copier.localLines(), copier.state.foreign) { end, fork in
+            try position.checkLineage(after: copier.localTimelines(), copier.state.foreign) { end, fork in
                 if fork == nil, let last = end.position, last.revision > cluster.compacted,
                     last.revision <= cluster.head.revision, let known = last.checksums.last,
                     known != changes(at: last.revision).checksum
@@ -319,7 +319,9 @@ final class BackupWorld {
     /// What the host makes of the other timelines in its last listing.
     func review(by host: Host, keep: Int64? = nil) throws -> StoreReview? {
         try store.locked(before: isEncrypted ? .max : 0) {
-            try (host.process?.copier).map { try StoreReview(of: $0.localLines(), among: $0.state.foreign, keep: keep) }
+            try (host.process?.copier).map {
+                try StoreReview(of: $0.localTimelines(), among: $0.state.foreign, keep: keep)
+            }
         }
     }
 
@@ -343,28 +345,28 @@ final class BackupWorld {
 
     /// Expires and merges the host's files, and compares them with the store's.
     /// - Returns: what it calls restorable then.
-    @discardableResult func keepHouse(_ host: Host, listing: Bool = true) throws -> CopyState.Reach? {
+    @discardableResult func keepHouse(_ host: Host, listing: Bool = true) throws -> CopyState.RestorableState? {
         guard var memory = host.memory, let (writer, copier) = host.process else { return nil }
         // As in a running backup, most rounds look only at the recent files.
         if listing {
             _ = try memory.retention.removeExpired(
                 in: writer, time: now + host.clockOffset - Self.keep, runTime: memory.runTime - Self.keep)
-            if thins { thinned += try memory.thinning.thin(writer.location.lines(), in: writer).removed }
+            if thins { thinned += try memory.thinning.thin(writer.location.timelines(), in: writer).removed }
         }
         _ = try memory.merger.merge(listing ? nil : writer.recentLines(), in: writer, runTime: memory.runTime)
         host.memory = memory
         if listing { _ = try copier.list() }
-        let (recent, local): ([BackupLine], [BackupLine]) = (try writer.recentLines(), try copier.localLines())
+        let (recent, local): ([Timeline], [Timeline]) = (try writer.recentLines(), try copier.localTimelines())
         if listing, marksHaveState, let own = local.last,
             copier.state.foreign.contains(where: {
                 alwaysReviews || $0.start == own.start || $0.lastContact < own.lastContact - Self.keep
             })
         {
-            copier.survey(local)
+            copier.updateRestorableState(local)
             let found = try review(
                 by: host, keep: expiresOthers && copier.state.reach?.history == own.start ? Self.keep : nil)
             if let fork = found?.predecessor { host.memory?.recording?.record(predecessor: fork) }
-            if let found { host.memory?.recording?.record(rivals: found.rivalContacts) }
+            if let found { host.memory?.recording?.record(conflicts: found.conflictingContacts) }
             try unlessRefused { try copier.remove(found?.expired ?? []) }
         }
         try unlessRefused { while try copier.sendContinuation(recent) {} }
@@ -373,7 +375,7 @@ final class BackupWorld {
         try unlessRefused {
             try listing ? copier.removeNeedless(before: memory.retention.base, local) : copier.removeParts(recent)
         }
-        copier.survey(local)
+        copier.updateRestorableState(local)
         try unlessRefused { try copier.sendHeartbeats(writer.heartbeats) }
         guard listing, let reach = copier.state.reach, reach.history == memory.recording?.history else { return nil }
         // After a revert the store may hold the revision from before, and refuse every file that would show the revert.

@@ -21,7 +21,7 @@ import Testing
 
     /// - Returns: the revisions, and the bytes of the largest section.
     private func read(_ writer: BackupWriter) throws -> (revisions: [Int64], largest: Int) {
-        let line = try #require(try writer.location.lines().first)
+        let line = try #require(try writer.location.timelines().first)
         var (revisions, largest) = ([Int64](), 0)
         for path in line.changes(after: 1).flatMap(line.storedPaths) {
             try StoredChanges.read(BackupFile("\(writer.directory)/\(path)")) { section in
@@ -84,7 +84,7 @@ import Testing
             #expect(
                 try merger.merge(in: writer, runTime: 60_000).map(\.path) == [parts[5]]
                     && merger.merge(in: writer, runTime: 60_000).isEmpty)
-            #expect(try writer.location.lines().map { $0.chain.map(\.revision) } == [[2, 4], [6, 7, 8]])
+            #expect(try writer.location.timelines().map { $0.chain.map(\.revision) } == [[2, 4], [6, 7, 8]])
         }
     }
 

@@ -21,15 +21,15 @@ import Testing
             of: local, to: BackupDestination(DirectoryStore(local + "-store"), recipients: []),
             warn: { text in warnings.withLock { $0.append(text) } })
         _ = try copier.list()
-        let faulty = try copier.readBack(copier.localLines())
+        let faulty = try copier.readBack(copier.localTimelines())
         for _ in 0..<2 {
             for _ in 0..<2 {
-                try copier.sendSnapshot(copier.localLines())
-                try copier.sendBacklog(copier.localLines())
+                try copier.sendSnapshot(copier.localTimelines())
+                try copier.sendBacklog(copier.localTimelines())
             }
             _ = try copier.list()
         }
-        return (faulty, try copier.state.leftBehind(of: copier.localLines()), warnings.withLock { $0 })
+        return (faulty, try copier.state.leftBehind(of: copier.localTimelines()), warnings.withLock { $0 })
     }
 
     private func file(_ prefix: String, in directory: String) throws -> String {
@@ -58,15 +58,17 @@ import Testing
         try await withMember { server, local in
             let backup = try RunningBackup(local, of: [server.endpoint])
             try await backup.reach(try await put("k", into: server))
-            try await eventually { try BackupLocation(directory: local).lines().contains { !$0.heartbeats.isEmpty } }
+            try await eventually {
+                try BackupLocation(directory: local).timelines().contains { !$0.heartbeats.isEmpty }
+            }
             await backup.kill()
             let store = try DirectoryStore(creating: local + "-store")
             let copier = try Copier(of: local, to: BackupDestination(store, recipients: []))
             _ = try copier.list()
-            try copier.sendHeartbeats(copier.localLines().flatMap(\.heartbeats))
+            try copier.sendHeartbeats(copier.localTimelines().flatMap(\.heartbeats))
             #expect(try !store.list().isEmpty && !FileManager.default.fileExists(atPath: local + "/accepted-by"))
-            try copier.sendContinuation(copier.localLines())
-            try copier.sendSnapshot(copier.localLines())
+            try copier.sendContinuation(copier.localTimelines())
+            try copier.sendSnapshot(copier.localTimelines())
             #expect(FileManager.default.fileExists(atPath: local + "/accepted-by"))
         }
     }

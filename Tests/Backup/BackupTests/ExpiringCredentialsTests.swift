@@ -65,9 +65,9 @@ import Testing
 
     @Test func aProviderThatHangsHoldsUpNoRequest() async throws {
         try await MockCloud.with { cloud in
-            var patience: S3Patience = S3Patience()
-            patience.provider = .seconds(3600)
-            let store: S3Store = try cloud.store(.container, patience: patience)
+            var timeouts: S3Timeouts = S3Timeouts()
+            timeouts.provider = .seconds(3600)
+            let store: S3Store = try cloud.store(.container, timeouts: timeouts)
             try store.put([1])
             cloud.change { state in
                 state.jump = .seconds(2000)
@@ -82,9 +82,9 @@ import Testing
     @Test(arguments: [MockCloud.Reply.error(400, "ExpiredToken"), .error(403, "AccessDenied")])
     func anOutageIsReportedAndOvercome(expired: MockCloud.Reply) async throws {
         try await MockCloud.with { cloud in
-            var patience: S3Patience = .brief
-            patience.provider = .seconds(1)
-            let store: S3Store = try cloud.store(.webIdentity, patience: patience)
+            var timeouts: S3Timeouts = .brief
+            timeouts.provider = .seconds(1)
+            let store: S3Store = try cloud.store(.webIdentity, timeouts: timeouts)
             try await eventually { (try? store.put([1])) != nil }
             cloud.change { state in
                 (state.jump, state.expired) = (.seconds(2000), expired)
@@ -120,7 +120,7 @@ import Testing
             #expect(refused.status != 0 && refused.errorText.contains("set MARTLET_S3_INSTANCE_ROLE=true"))
             #expect(cloud.state.requests.isEmpty)
             cloud.change { $0.script = { _, reply, _ in reply = .text("", status: 403) } }
-            #expect(failure { try cloud.store(.instance, patience: .brief).list() }.contains("no token of IMDSv2"))
+            #expect(failure { try cloud.store(.instance, timeouts: .brief).list() }.contains("no token of IMDSv2"))
             #expect(Set(cloud.state.requests.map(\.path)) == ["/latest/api/token"])
         }
     }
@@ -155,7 +155,7 @@ import Testing
                     "cut short": "no valid AccessKeyId", "error with credentials": "answers 500", "line feed": "Token",
                     "no time": "no valid Expiration", "redirection": "answers 307", "too long": "more than 65536 bytes",
                 ]
-                let text: String = failure { try cloud.store(provider, patience: .brief).list() }
+                let text: String = failure { try cloud.store(provider, timeouts: .brief).list() }
                 #expect(text.contains("cannot get credentials from") && text.contains(words[fault] ?? "?"), "\(text)")
                 #expect(!cloud.state.requests.contains { $0.isForBucket || $0.path == "/elsewhere" })
             }
@@ -176,9 +176,9 @@ import Testing
             }
             write(1)
             cloud.change { ($0.expirations, $0.script) = ([0, .max], { _, _, _ in write(2) }) }
-            var patience = S3Patience()
-            patience.unreported = .zero
-            let store = try cloud.store(nil, ["AWS_SHARED_CREDENTIALS_FILE": file], patience: patience)
+            var timeouts = S3Timeouts()
+            timeouts.unreported = .zero
+            let store = try cloud.store(nil, ["AWS_SHARED_CREDENTIALS_FILE": file], timeouts: timeouts)
             try store.put([1])
             #expect(cloud.state.requests.map(\.keyNumber) == [1, 2])
 

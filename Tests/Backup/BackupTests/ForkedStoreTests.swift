@@ -40,12 +40,13 @@ import Testing
             try world.write(3, with: host, each: BackupWorld.keep / 2)
         }
         let location = BackupLocation(world.store)
-        let name = try #require(location.lines().first).name
+        let name = try #require(location.timelines().first).name
         #expect(try world.restore(.newest, named: name).puts == lost)
         #expect(try world.restore(.newest).puts == world.cluster.puts)
         #expect(try BackupListing(of: location, verifying: true).problems == [])
         try FormerHistories(.named([name], force: true), at: location, now: world.now).remove { _, _ in }
-        #expect(try BackupLocation(world.store).lines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
+        #expect(
+            try BackupLocation(world.store).timelines().count == 1 && world.restore(.newest).puts == world.cluster.puts)
     }
 
     @Test func aRevertedHostThatIsCatchingUpDoesNotPassForTheNewest() throws {
@@ -179,7 +180,7 @@ import Testing
         let (lost, host): ([Int], BackupWorld.Host) = try revert(world, clockToo: true)
         try world.write(4, with: host)
         let refusal: RestoreRefusal? = #expect(throws: RestoreRefusal.self) { try world.restore(.revision(14)) }
-        let name: String = try #require(BackupLocation(world.store).lines().last).name
+        let name: String = try #require(BackupLocation(world.store).timelines().last).name
         #expect(refusal?.description.contains(name + " --revision") == true)
         #expect(try world.restore(.revision(14), named: name).puts == lost)
         #expect(try world.restore(.revision(4)).puts == Array(lost.prefix(3)))
@@ -276,15 +277,16 @@ import Testing
         // The checksums outlast the process.
         try world.start(host)
         let copier: Copier = try #require(host.process?.copier)
-        #expect(try copier.readBack(copier.localLines()) == [])
+        #expect(try copier.readBack(copier.localTimelines()) == [])
         for path in world.store.files {
             world.store.contents.withLock { all in
                 if damage == "cut" { all.objects[path]?.removeLast(1) } else { all.objects[path]?[20] ^= 1 }
             }
-            let found: [String]? = damage == "cut" ? try copier.list() : try copier.readBack(copier.localLines())
+            let found: [String]? = damage == "cut" ? try copier.list() : try copier.readBack(copier.localTimelines())
             #expect(found == [path] && !copier.state.has(path))
             try world.keepHouse(host)
-            #expect(try copier.readBack(copier.localLines()) == [] && world.restore(.newest).puts == world.cluster.puts)
+            #expect(
+                try copier.readBack(copier.localTimelines()) == [] && world.restore(.newest).puts == world.cluster.puts)
         }
     }
 
@@ -295,9 +297,10 @@ import Testing
         try world.write(3, with: host)
         world.changeUsers()
         try world.record(host)
-        let before: CopyState.Reach = try #require(host.process?.copier.state.reach)
+        let before: CopyState.RestorableState = try #require(host.process?.copier.state.reach)
         let snapshot: BackupName = try #require(host.memory?.snapshot?.name)
-        let wanted: CopyState.Reach = CopyState.Reach(history: before.history, revision: 4, snapshot: snapshot)
+        let wanted: CopyState.RestorableState = CopyState.RestorableState(
+            history: before.history, revision: 4, snapshot: snapshot)
         #expect(before.revision == 4 && !before.includes(wanted))
         #expect(try world.keepHouse(host)?.includes(wanted) == true)
     }

@@ -94,12 +94,12 @@ final class MockCloud: Sendable {
         return all
     }
 
-    func store(_ provider: Provider?, _ variables: [String: String] = [:], patience: S3Patience = S3Patience()) throws
+    func store(_ provider: Provider?, _ variables: [String: String] = [:], timeouts: S3Timeouts = S3Timeouts()) throws
         -> S3Store
     {
         let settings: S3Settings = try S3Settings(
             "s3://b", environment: environment(provider).merging(variables) { $1 })
-        return try S3Store(settings, patience: patience, clock: shared) { [shared] text in
+        return try S3Store(settings, timeouts: timeouts, clock: shared) { [shared] text in
             shared.state.withLock { $0.warnings.append(text) }
         }
     }
@@ -219,12 +219,12 @@ extension S3Store {
     }
 }
 
-extension S3Patience {
+extension S3Timeouts {
     /// For failures that a test waits for: each request gets its least number of attempts, and no more.
-    static var brief: S3Patience {
-        var patience: S3Patience = S3Patience()
-        (patience.busy, patience.unknown, patience.unreported) = (.zero, .zero, .zero)
-        return patience
+    static var brief: S3Timeouts {
+        var timeouts: S3Timeouts = S3Timeouts()
+        (timeouts.busy, timeouts.unknown, timeouts.unreported) = (.zero, .zero, .zero)
+        return timeouts
     }
 }
 

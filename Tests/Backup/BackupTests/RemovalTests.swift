@@ -84,18 +84,18 @@ import Testing
         world.changeUsers()
         try world.write(1, with: host)
         world.put()
-        try world.record(other, hasRoom: false)
+        try world.record(other, hasSpace: false)
         try world.beat(host, isFinal: true)
         #expect(throws: OperationError.self) { try plan(.named([name])) }
         try world.write(1, with: other)
         #expect(try self.plan(.named([name])).histories.count == 1, "the control")
     }
 
-    @Test(arguments: [false, true]) func aHistoryBeforeAGapIsPrunedOnlyAfterAVerdict(isJudged: Bool) throws {
-        world.judges = isJudged
+    @Test(arguments: [false, true]) func aHistoryBeforeAGapIsPrunedOnlyAfterAVerdict(isLineageChecked: Bool) throws {
+        world.judges = isLineageChecked
         for _ in 0..<20 { world.put() }
         try world.write(1, with: world.boot(), each: 2 * Self.day)
-        guard isJudged else { return try expectItStays(because: "has revision 7") }
+        guard isLineageChecked else { return try expectItStays(because: "has revision 7") }
         #expect(try plan(.before(.max)).histories.map(\.name) == [name])
     }
 
@@ -139,17 +139,17 @@ import Testing
         }
     }
 
-    /// - Parameter isRehearsal: the clone backs up another cluster, which has a higher revision.
-    @Test(arguments: [false, true]) func aCloneDoesNotExpireTheWritesThatItLacks(isRehearsal: Bool) throws {
+    /// - Parameter isTrialRestore: the clone backs up another cluster, which has a higher revision.
+    @Test(arguments: [false, true]) func aCloneDoesNotExpireTheWritesThatItLacks(isTrialRestore: Bool) throws {
         let image = try world.image(of: host, withMemory: false)
         try world.write(3, with: host)
         let wanted = world.cluster.puts
-        world.become(isRehearsal ? BackupWorld.Cluster(id: 2, puts: wanted + Array(100..<120)) : image.cluster)
+        world.become(isTrialRestore ? BackupWorld.Cluster(id: 2, puts: wanted + Array(100..<120)) : image.cluster)
         let clone = try world.boot(image)
         try world.write(1, with: clone)
         let expired = world.now
         try outlastKeep(clone)
-        let names = try BackupLocation(world.store).lines().map(\.name)
+        let names = try BackupLocation(world.store).timelines().map(\.name)
         let states = try names.map { try world.restore(.newest, named: $0).puts }
         #expect(Set(states) == [wanted, world.cluster.puts])
         #expect(throws: RestoreRefusal.self) { try world.restore(.time(expired)) }
@@ -203,8 +203,8 @@ import Testing
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         // The running clone, which raises the alert, has only its own directory's heartbeat.
         let copier = try #require(clone.process?.copier)
-        let ends = try (copier.state.foreign + copier.localLines()).map(LineEnd.init)
-        #expect(try LineEnd.current(among: ends).count == 2)
+        let ends = try (copier.state.foreign + copier.localTimelines()).map(TimelineEnd.init)
+        #expect(try TimelineEnd.current(among: ends).count == 2)
     }
 
     /// The second host comes when the raft index has overtaken the revision, and no longer shows the restore. The first
@@ -236,12 +236,12 @@ import Testing
         world.stop(second)
         world.expiresOthers = false
         try outlast([first])
-        try #require(BackupLocation(world.store).lines().allSatisfy { $0.name != firstName })
+        try #require(BackupLocation(world.store).timelines().allSatisfy { $0.name != firstName })
 
         world.stop(first)
         world.expiresOthers = true
         try outlast([world.boot()])
-        #expect(try BackupLocation(world.store).lines().count == 3)
+        #expect(try BackupLocation(world.store).timelines().count == 3)
         #expect(try world.restore(.newest, named: name) == former)
     }
 
@@ -266,7 +266,7 @@ import Testing
         gap()
         world.expiresOthers = false
         try outlastKeep(first)
-        try #require(BackupLocation(world.store).lines().allSatisfy { $0.name != firstName })
+        try #require(BackupLocation(world.store).timelines().allSatisfy { $0.name != firstName })
 
         try world.beat(first, isFinal: true)
         world.stop(first)
@@ -274,11 +274,11 @@ import Testing
         for _ in 0..<2 {
             gap()
             try outlastKeep(second)
-            let named = try BackupLocation(world.store).lines().map { FormerHistories.Selection.named([$0.name]) }
+            let named = try BackupLocation(world.store).timelines().map { FormerHistories.Selection.named([$0.name]) }
             for selection in named + [.before(.max)] { try? plan(selection).remove { _, _ in } }
             #expect(try world.restore(.newest, named: name) == former)
         }
-        #expect(try BackupLocation(world.store).lines().count == 3)
+        #expect(try BackupLocation(world.store).timelines().count == 3)
     }
 
     /// The cluster goes back under its own ID, and has overtaken its old revision when the second host comes.
@@ -316,7 +316,7 @@ import Testing
         try world.write(1, with: other)
         try world.beat(other, isFinal: true)
         world.put()
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         try plan(.before(.max)).remove { _, _ in }
         #expect(try world.restore(.newest) == world.cluster.state)
     }

@@ -25,23 +25,23 @@ import Testing
         }
 
         func play() throws {
-            var hasRoom = true
+            var hasSpace = true
             for round in 0..<20 {
                 world.wait(Int64(1000 + random.next(below: 15_000)))
                 if random.chance(1, in: 4) { world.changeUsers() }
                 for _ in 0..<(round == 0 ? 3 : random.next(below: 3)) { world.put() }
-                if round > 0, random.chance(1, in: 5) { hasRoom.toggle() }
-                if round > 0, hasRoom, random.chance(1, in: 6) {
+                if round > 0, random.chance(1, in: 5) { hasSpace.toggle() }
+                if round > 0, hasSpace, random.chance(1, in: 6) {
                     try world.beat(hosts[0], isFinal: true)
                     hosts[0] = try world.boot()
                 }
                 for host in hosts {
                     try world.record(
                         host, snapshot: random.chance(1, in: 3), usersOnly: round % 2 == 0,
-                        hasRoom: hasRoom || host !== hosts[0])
+                        hasSpace: hasSpace || host !== hosts[0])
                     try world.keepHouse(host)
                 }
-                states.append((world.now, world.cluster.state, hasRoom || hosts.count > 1))
+                states.append((world.now, world.cluster.state, hasSpace || hosts.count > 1))
                 if round == 11 { try loseEachFile() }
                 if round > 12 { try runStray() }
                 if random.chance(1, in: 3) { try prune() }
@@ -70,7 +70,7 @@ import Testing
             let location = BackupLocation(world.store)
             let living = (hosts + [stray?.host].compactMap(\.self)).map(\.history)
             let sent = world.store.list().filter { living.contains(where: $0.hasPrefix) }
-            let named = try location.lines().map { FormerHistories.Selection.named([$0.history]) }
+            let named = try location.timelines().map { FormerHistories.Selection.named([$0.history]) }
             for selection in named + [.before(.max)] {
                 // The clock of the host that prunes is a day ahead.
                 guard let plan = try? FormerHistories(selection, at: location, now: world.now + 86_400_000) else {
@@ -187,7 +187,7 @@ import Testing
         }
         var scrub = Scrub()
         let location = BackupLocation(directory: host.directory)
-        let line = try location.lines()[0]
+        let line = try location.timelines()[0]
         for path in (line.snapshots.prefix(1) + line.chain.filter { $0.kind == .changes }).flatMap(line.storedPaths) {
             let sound = try location.store.open(path).all()
             try location.store.write(Pieces(Array(sound.dropLast())), size: 0, to: path)
@@ -225,10 +225,10 @@ import Testing
         let host = try world.boot()
         try world.write(2, with: host)
         world.changeUsers()
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         let (time, mark) = (world.now, try #require(world.store.list().last { $0.contains("/mark-") }))
         for _ in 0..<laterPuts { world.put() }
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         world.store.contents.withLock { $0.objects[mark] = left }
         #expect(throws: RestoreRefusal.self) { try world.restore(.time(time)) }
         #expect(try world.restore(.time(time), acceptingOlderUsers: true).puts.count == 5)
@@ -243,7 +243,7 @@ import Testing
         try world.write(2, with: host)
         var scrub = Scrub()
         let location = BackupLocation(directory: host.directory)
-        let lines = try location.lines()
+        let lines = try location.timelines()
         try location.store.remove(lines[0].storedPaths(of: lines[0].snapshots[0])[0])
         for horizon in [end - 1, end] {
             let problems = try scrub.round(at: location, horizon: horizon)
@@ -271,10 +271,10 @@ import Testing
         world.answersAboutUsers = false
         if hasChanged { world.changeUsers() }
         world.put()
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(try world.restore(.newest).puts == world.cluster.puts, "the last file of a lost cluster")
         host.memory?.recording?.missUsers(isClusterUp: true, at: world.now)
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         #expect(try world.restore(.newest, acceptingOlderUsers: true).puts == world.cluster.puts)
         world.answersAboutUsers = true
@@ -292,10 +292,10 @@ import Testing
         }
         try world.beat(host, isFinal: true)
         func losses(without path: String, horizon: Int64 = 0) -> [String] {
-            let lines = BackupLine.all(world.store.list().filter { $0 != path }, at: BackupLocation(world.store))
+            let lines = Timeline.all(world.store.list().filter { $0 != path }, at: BackupLocation(world.store))
             return BackupListing.missingFiles(in: lines, horizon: horizon)
         }
-        let line = try BackupLocation(world.store).lines()[0]
+        let line = try BackupLocation(world.store).timelines()[0]
         #expect(line.snapshots[0].revision > 1 && losses(without: "").isEmpty, "expiry is no loss")
         for path in (line.snapshots.prefix(1) + line.chain.filter { $0.kind == .changes }).flatMap(line.storedPaths) {
             #expect(losses(without: path).count == 1 && losses(without: path, horizon: world.now).isEmpty, "\(path)")

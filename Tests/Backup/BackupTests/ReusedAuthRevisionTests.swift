@@ -72,7 +72,7 @@ import Testing
         world.put()
         let state = world.cluster.state
         try world.start(host)
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         try world.start(host)
         try world.write(1, with: host)
@@ -115,7 +115,7 @@ import Testing
         let host = try revertBehindOneWriter(in: world).host
         world.changeUsers()
         world.put()
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         try world.write(1, with: host)
         #expect(try world.restore(.newest) == world.cluster.state)
@@ -149,10 +149,10 @@ import Testing
         try world.write(3, with: host)
         let before = world.cluster
         world.changeUsers()
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         if wasInDoubt {
             try world.start(host)
-            try world.record(host, hasRoom: false)
+            try world.record(host, hasSpace: false)
         }
         world.become(before)
         for _ in 0..<2 { world.put() }
@@ -172,14 +172,14 @@ import Testing
             try world.keepHouse(each)
         }
         try world.start(host)
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
         try world.record(other)
         if !isIdle {
             try world.write(1, with: other)
             world.put()
         }
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         #expect(try world.restore(.newest) == world.cluster.state && world.warnings.isEmpty)
     }
 
@@ -225,7 +225,7 @@ import Testing
         world.changeUsers()
         world.put()
         let state = world.cluster.state
-        try world.record(host, hasRoom: false)
+        try world.record(host, hasSpace: false)
         try world.write(4, with: host)
         var other = world.cluster
         other.salt = 1

@@ -13,10 +13,10 @@ import Testing
     private func store(in cloud: MockCloud, silence: Duration = .seconds(1), busy: Duration = .seconds(30)) throws
         -> S3Store
     {
-        var patience: S3Patience = S3Patience()
-        (patience.silence, patience.unreported, patience.busy) = (silence, .zero, busy)
+        var timeouts: S3Timeouts = S3Timeouts()
+        (timeouts.silence, timeouts.unreported, timeouts.busy) = (silence, .zero, busy)
         cloud.change { $0.objects["history-1/a"] = patterned(Self.size) }
-        return try cloud.store(.container, patience: patience)
+        return try cloud.store(.container, timeouts: timeouts)
     }
 
     private func offsets(_ cloud: MockCloud) -> [Int] {
@@ -118,7 +118,7 @@ import Testing
                     let none: [String: String] = [
                         "SSL_CERT_FILE": "/nonexistent", "SSL_CERT_DIR": directory + "/empty",
                     ]
-                    return try cloud.store(.webIdentity, none.merging(variables) { $1 }, patience: .brief).list()
+                    return try cloud.store(.webIdentity, none.merging(variables) { $1 }, timeouts: .brief).list()
                 }
                 #expect(try list(["SSL_CERT_FILE": own.certificate]).isEmpty)
                 // Its files have no names by hashes, as in Red Hat's layout.

@@ -126,7 +126,7 @@ import Testing
         for _ in 0..<2 {
             world.wait(1000)
             world.put()
-            try world.record(hosts[sick], hasRoom: false)
+            try world.record(hosts[sick], hasSpace: false)
             try world.keepHouse(hosts[sick])
         }
         for target in [RestoreChoice.Target.newest, .time(world.now), .revision(world.cluster.head.revision)] {
@@ -182,7 +182,7 @@ import Testing
     private func strangers(of host: BackupWorld.Host, in world: BackupWorld, isReadable: Bool) throws -> [String] {
         try world.keepHouse(host)
         world.isEncrypted = !isReadable
-        return try #require(try world.review(by: host)).rivals.map(\.history)
+        return try #require(try world.review(by: host)).conflicts.map(\.history)
     }
 
     /// - Parameter puts: the other cluster's, beside 6 of this one. Its ID is the same.

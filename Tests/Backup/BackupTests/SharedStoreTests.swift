@@ -52,7 +52,7 @@ import Testing
                 for host in hosts where random.chance(5, in: 6) {
                     try world.record(
                         host, snapshot: random.chance(1, in: 10), usersOnly: round % 2 == 0,
-                        sending: random.chance(5, in: 6), hasRoom: hasRoom())
+                        sending: random.chance(5, in: 6), hasSpace: hasSpace())
                     // It has just recorded, so what it claims is the cluster's state.
                     if random.chance(1, in: 2) { try keepHouse(host) }
                 }
@@ -69,7 +69,7 @@ import Testing
         /// The store's files, with what their headers say about the users.
         private func listing() throws -> String {
             var notes: [String: String] = [:]
-            for line in try BackupLocation(world.store).lines() {
+            for line in try BackupLocation(world.store).timelines() {
                 for file in line.files {
                     let users = try line.header(file).map { "\($0.position.users.revision) \($0.position.usersCheck)" }
                     for path in line.storedPaths(of: file) { notes[path] = users }
@@ -81,7 +81,7 @@ import Testing
         }
 
         private func keepHouse(_ host: BackupWorld.Host) throws {
-            let reach: CopyState.Reach? = try world.keepHouse(host, listing: random.chance(2, in: 3))
+            let reach: CopyState.RestorableState? = try world.keepHouse(host, listing: random.chance(2, in: 3))
             let (isUnsound, removed): (Bool, [String]) = world.store.contents.withLock { all in
                 defer { all.removed = [] }
                 return (all.isLate || !all.damaged.isEmpty, all.removed)
@@ -121,14 +121,14 @@ import Testing
             }
         }
 
-        private func hasRoom() -> Bool { !world.countsAuthRevisions || random.chance(4, in: 5) }
+        private func hasSpace() -> Bool { !world.countsAuthRevisions || random.chance(4, in: 5) }
 
         /// The revert undoes no write, so the keys do not show it.
         private func revertUsers() throws {
             let before = world.cluster
             world.changeUsers()
             for host in hosts where random.chance(2, in: 3) {
-                try world.record(host, usersOnly: random.chance(1, in: 2), hasRoom: hasRoom())
+                try world.record(host, usersOnly: random.chance(1, in: 2), hasSpace: hasSpace())
                 if random.chance(1, in: 2) { try keepHouse(host) }
             }
             world.wait(Int64(1000 + random.next(below: 40_000)))
@@ -178,7 +178,7 @@ import Testing
             }
             guard !isLinkless else { return }
             claims.removeAll { world.now - $0.time > BackupWorld.keep / 2 }
-            let lines: [BackupLine] = try BackupLocation(store).lines()
+            let lines: [Timeline] = try BackupLocation(store).timelines()
             for claim in claims.prefix(1) + claims.suffix(2) {
                 counts.claims += 1
                 let target: RestoreChoice.Target = .revision(Int64(claim.puts.count + 1))
@@ -329,11 +329,11 @@ import Testing
                 let found = Result { try world.store.locked(before: key) { try world.restore(target, now: world.now) } }
                 #expect((try? found.get()) == wanted, "\(context), \(target): \(found)")
             }
-            #expect(try world.review(by: hosts[hosts.count - 1])?.rivals.map(\.name) == [], "\(context)")
+            #expect(try world.review(by: hosts[hosts.count - 1])?.conflicts.map(\.name) == [], "\(context)")
             // Nine rounds exceed `--keep`, and a former host had kept up to twice that. Beside former clusters, only
             // the history that shows the restore may be older.
             let limit = (recorded.dropLast(9).last ?? 0) - 2 * BackupWorld.keep
-            let old = BackupLine.all(world.store.list(), at: BackupLocation(world.store)).filter {
+            let old = Timeline.all(world.store.list(), at: BackupLocation(world.store)).filter {
                 $0.heartbeats.last?.position.clusterID == world.cluster.id
                     && $0.firstTime < limit
             }

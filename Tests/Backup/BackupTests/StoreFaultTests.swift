@@ -52,7 +52,7 @@ import Testing
         }
         let copier: Copier = try Copier(of: host.directory, to: BackupDestination(bucket.store, recipients: []))
         #expect(try copier.list().isEmpty)
-        #expect(throws: (any Error).self) { try copier.readBack(copier.localLines()) }
+        #expect(throws: (any Error).self) { try copier.readBack(copier.localTimelines()) }
         #expect(world.store.list().allSatisfy(copier.state.has))
         withExtendedLifetime((bucket, world)) {}
     }

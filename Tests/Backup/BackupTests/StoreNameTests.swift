@@ -20,7 +20,7 @@ import Testing
                     "AWS_CA_BUNDLE": authority.certificate,
                     "AWS_ENDPOINT_URL_S3": cloud.url.replacing("127.0.0.1", with: "localhost"),
                 ]
-                let store = try cloud.store(.webIdentity, variables, patience: .brief)
+                let store = try cloud.store(.webIdentity, variables, timeouts: .brief)
                 if isTrusted {
                     try store.put(patterned(1 << 20), to: "history-1/a")
                     #expect(try store.open("history-1/a").all() == patterned(1 << 20))
@@ -88,7 +88,7 @@ import Testing
                     "SSL_CERT_FILE": authority.certificate,
                     "AWS_ENDPOINT_URL_S3": "https://127.0.0.1:\(store.localAddress?.port ?? 0)",
                 ]
-                let bucket = try cloud.store(.webIdentity, variables, patience: .brief)
+                let bucket = try cloud.store(.webIdentity, variables, timeouts: .brief)
                 let error = #expect(throws: (any Error).self) { try bucket.put([1], to: "history-1/a") }
                 if heard.text.withLock({ $0.contains("PUT") }) {
                     #expect(error.map { "\($0)" }?.contains("the store answers 403") == true)

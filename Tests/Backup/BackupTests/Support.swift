@@ -116,8 +116,8 @@ extension TestServer {
 
     static func cluster(of count: Int, _ program: ServerProgram, in directory: String) async throws -> [TestServer] {
         var all = (0..<count).map { Options(dataDirectory: "\(directory)/m\($0)") }
-        let founders = all.indices.map { "m\($0)=\(all[$0].peerURL)" }.joined(separator: ",")
-        for number in all.indices { (all[number].name, all[number].initialCluster) = ("m\(number)", founders) }
+        let initialMembers = all.indices.map { "m\($0)=\(all[$0].peerURL)" }.joined(separator: ",")
+        for number in all.indices { (all[number].name, all[number].initialCluster) = ("m\(number)", initialMembers) }
         let servers = try all.map { try TestServer(program, $0) }
         for server in servers { _ = try await server.everything() }
         return servers
@@ -126,7 +126,7 @@ extension TestServer {
 
 /// `martletctl backup run` in a process of its own.
 final class RunningBackup: Sendable {
-    struct Stretch: Decodable {
+    struct RestorableRange: Decodable {
         var history: String
         var firstRevision: Int64
         var lastRevision: Int64
@@ -189,16 +189,16 @@ final class RunningBackup: Sendable {
         _ = await child.waitForEnd()
     }
 
-    static func list(_ directory: String) async throws -> [Stretch] {
+    static func list(_ directory: String) async throws -> [RestorableRange] {
         let output = try await Subprocess.run(tool("martletctl"), ["backup", "list", directory, "-w", "json"]).output
-        return output.isEmpty ? [] : try JSONDecoder().decode([Stretch].self, from: Data(output))
+        return output.isEmpty ? [] : try JSONDecoder().decode([RestorableRange].self, from: Data(output))
     }
 
     /// Waits until the newest history ends with a revision, and there are so many histories.
     @discardableResult func reach(
         _ revision: Int64, histories: Int? = nil, sourceLocation: SourceLocation = #_sourceLocation
-    ) async throws -> [Stretch] {
-        var found: [Stretch] = []
+    ) async throws -> [RestorableRange] {
+        var found: [RestorableRange] = []
         try await eventually(
             "\(found)\n\(log)",
             {

@@ -47,7 +47,7 @@ private struct Scene {
     /// Begins a call at the first member.
     func begin(_ kind: CallKind) -> FakeCall {
         let call: FakeCall = FakeCall()
-        monitor.begin(ObjectIdentifier(call), at: members[0], as: kind, patience: .milliseconds(500)) {
+        monitor.begin(ObjectIdentifier(call), at: members[0], as: kind, probeTimeout: .milliseconds(500)) {
             [members] move in
             call.moves.change { $0.append(members.firstIndex { $0 === move.successor } ?? -1) }
         }
@@ -62,7 +62,7 @@ private struct Scene {
     private let scene: Scene = Scene()
 
     @Test func aQuickCallCausesNoProbeAndLeavesNoTimer() {
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .milliseconds(499))
         #expect(scene.clock.hasTimers)
         scene.monitor.end(ObjectIdentifier(call))
@@ -71,14 +71,14 @@ private struct Scene {
     }
 
     @Test func aSlowCallStaysWhileItsMemberAnswers() {
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .milliseconds(500))
         #expect(scene.members.map(\.probes) == [1, 0, 0])
         scene.clock.advance(by: .seconds(10))
         #expect(call.moves.value == [] && scene.members[1].probes == 0 && !scene.members[0].isSuspect)
     }
 
-    @Test(arguments: [(CallKind.repeatable, [2]), (.idempotent, [2]), (.local, [2]), (.change, [])])
+    @Test(arguments: [(CallKind.retryable, [2]), (.idempotent, [2]), (.local, [2]), (.change, [])])
     func callsThatAreSafeToRepeatLeaveASilentMember(kind: CallKind, moves: [Int]) {
         for member in scene.members[...1] { member.state.change { $0.delay = nil } }
         let calls: [FakeCall] = (0..<10).map { _ in scene.begin(kind) }
@@ -106,14 +106,14 @@ private struct Scene {
         #expect(scene.members[1].probes > 30 && scene.members[2].probes == 2)
         scene.members[0].state.change { $0.delay = nil }
         scene.members[2].state.change { $0.answer = .serves(term: 2) }
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .seconds(2))
         #expect(call.moves.value == [2])
     }
 
     @Test func noCallMovesWhileAllMembersAreSlow() {
         for member in scene.members { member.state.change { $0.delay = .seconds(2) } }
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .seconds(20))
         #expect(scene.members.allSatisfy { $0.probes > 1 && !$0.isSuspect } && call.moves.value == [])
     }
@@ -122,14 +122,14 @@ private struct Scene {
         scene.members[0].state.change { $0.delay = nil }
         scene.members[1].state.change { $0.answer = .refuses }
         scene.members[2].state.change { $0.answer = .fails }
-        let (local, read): (FakeCall, FakeCall) = (scene.begin(.local), scene.begin(.repeatable))
+        let (local, read): (FakeCall, FakeCall) = (scene.begin(.local), scene.begin(.retryable))
         scene.clock.advance(by: .seconds(5))
         #expect(local.moves.value == [1] && read.moves.value == [])
     }
 
     @Test func aResponseThatIsArrivingCausesNoProbe() {
         scene.members[0].state.change { ($0.delay, $0.isReceiving) = (nil, true) }
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .seconds(10))
         #expect(scene.members[0].probes == 0)
         scene.members[0].state.change { $0.isReceiving = false }
@@ -139,7 +139,7 @@ private struct Scene {
 
     @Test func callsThatTheirCallersGiveUpRevealASilentMember() {
         scene.members[0].state.change { $0.delay = nil }
-        let call: FakeCall = scene.begin(.repeatable)
+        let call: FakeCall = scene.begin(.retryable)
         scene.clock.advance(by: .milliseconds(100))
         scene.monitor.end(ObjectIdentifier(call), isAbandoned: true)
         scene.clock.advance(by: .seconds(2))
@@ -148,7 +148,7 @@ private struct Scene {
 
     @Test func anIdleStreamLeavesLaterThanACall() {
         scene.members[0].state.change { $0.delay = nil }
-        let (stream, change): (FakeCall, FakeCall) = (scene.begin(.repeatable), scene.begin(.change))
+        let (stream, change): (FakeCall, FakeCall) = (scene.begin(.retryable), scene.begin(.change))
         scene.monitor.expectResponse(false, for: ObjectIdentifier(stream))
         scene.clock.advance(by: .milliseconds(2499))
         #expect(stream.moves.value == [])
@@ -179,7 +179,7 @@ private struct Scene {
     func onlyAnElectionRepeatsAGrant(seen: [UInt64], probed: [UInt64], repeats: Int) {
         for term in seen { scene.monitor.observe(term: term) }
         let (grant, others): (FakeCall, [FakeCall]) = (
-            scene.begin(.idempotent), [scene.begin(.change), scene.begin(.repeatable)]
+            scene.begin(.idempotent), [scene.begin(.change), scene.begin(.retryable)]
         )
         for term in probed {
             scene.answerAll(term: term)

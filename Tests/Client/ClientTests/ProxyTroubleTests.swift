@@ -230,7 +230,7 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
                 var token: String = ""
                 try await withClient(root) { client in
                     let response: Etcdserverpb_AuthenticateResponse = try await client.call(
-                        "Auth/Authenticate", login, as: .repeatable)
+                        "Auth/Authenticate", login, as: .retryable)
                     token = response.token
                 }
                 let watches: Watches = try await Watches("Watch/Watch", at: front, token: token)

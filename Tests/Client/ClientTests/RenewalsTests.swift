@@ -4,10 +4,10 @@ import Testing
 /// When leases are renewed, and what their holders learn. The test is the member, and sets the clock.
 @Suite struct RenewalsTests {
     private struct Held {
-        let tenure: Tenure
+        let leaseLifetime: LeaseLifetime
         let race: Race
 
-        var id: LeaseID { tenure.lease.id }
+        var id: LeaseID { leaseLifetime.lease.id }
     }
 
     private static let refusal: ClientError = ClientError(.permissionDenied, "etcdserver: permission denied")
@@ -23,9 +23,9 @@ import Testing
     @discardableResult private func hold(_ number: Int, for seconds: Int = 8, age: Duration = .zero) -> Held {
         let lease: Lease = Lease(id: LeaseID(rawValue: Int64(number)), timeToLive: .seconds(seconds))
         let held: Held = Held(
-            tenure: Tenure(lease, renewed: clock.now - age, readable: nil, clock: clock), race: Race())
+            leaseLifetime: LeaseLifetime(lease, renewed: clock.now - age, readable: nil, clock: clock), race: Race())
         renewals.add(
-            Renewals.Holder(held.tenure, race: held.race, timeout: .seconds(10), pinned: nil) { [sent] batch in
+            Renewals.Holder(held.leaseLifetime, race: held.race, timeout: .seconds(10), pinned: nil) { [sent] batch in
                 sent.change { $0.append(batch) }
             })
         return held
@@ -58,7 +58,7 @@ import Testing
         let result: Locked<[ClientError?]> = Locked([])
         Task {
             var failure: ClientError?
-            do { try await held.tenure.awaitFirstRenewal(within: .seconds(10)) } catch {
+            do { try await held.leaseLifetime.awaitFirstRenewal(within: .seconds(10)) } catch {
                 failure = error as? ClientError
             }
             result.change { $0.append(failure) }
@@ -106,9 +106,9 @@ import Testing
     @Test func aLeaseThatIsReleasedLeavesItsBatch() throws {
         let (first, second): (Held, Held) = (hold(1), hold(2))
         let batch: Renewals.Batch = try nextBatch(after: .seconds(2))
-        renewals.remove(first.tenure)
+        renewals.remove(first.leaseLifetime)
         #expect(numbers(in: batch) == [2])
-        renewals.remove(second.tenure)
+        renewals.remove(second.leaseLifetime)
         #expect(numbers(in: batch) == [])
         renewals.record(first.id, exists: true, asOf: clock.now, in: batch)
         renewals.fail(batch, with: Self.outage)
@@ -118,7 +118,7 @@ import Testing
     @Test func theLastReleaseCancelsTheTimer() {
         let held: Held = hold(1)
         #expect(clock.hasTimers)
-        renewals.remove(held.tenure)
+        renewals.remove(held.leaseLifetime)
         #expect(!clock.hasTimers)
     }
 
@@ -177,7 +177,7 @@ import Testing
 
     @Test func aBodyEndsATenthBeforeItsLeaseAndLearnsWhy() async throws {
         let held: Held = hold(1, for: 20)
-        held.tenure.setAlarm(for: held.race)
+        held.leaseLifetime.setAlarm(for: held.race)
         let first: Renewals.Batch = try nextBatch(after: .seconds(5))
         renewals.record(held.id, exists: true, asOf: clock.now, in: first)
         renewals.fail(try nextBatch(after: .seconds(5)), with: Self.refusal)

@@ -316,7 +316,7 @@ import martlet
     func unreadableClusters(_ list: String, _ words: String) throws {
         let it = try configuration(["--initial-cluster", list])
         #expect(it.member.initialCluster.isEmpty)
-        #expect(throws: ValueError("error setting up initial cluster: \(words)")) { try it.founders }
+        #expect(throws: ValueError("error setting up initial cluster: \(words)")) { try it.initialMembers }
     }
 
     @Test(arguments: [

@@ -177,9 +177,9 @@ import Testing
         guard let martlet = Programs.martlet(for: "--resync-corrupt-member") else { return }
         try await withDirectory { directory in
             var options = (0..<3).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
-            let founders = (0..<3).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
+            let initialMembers = (0..<3).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
             for index in 0..<3 {
-                (options[index].name, options[index].initialCluster) = ("m\(index)", founders)
+                (options[index].name, options[index].initialCluster) = ("m\(index)", initialMembers)
                 options[index].arguments = ["--insecure-database-transfer", "--unsafe-no-fsync"]
             }
             let servers = try options.map { try TestServer(martlet, $0) }

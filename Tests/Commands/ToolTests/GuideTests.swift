@@ -108,8 +108,8 @@ private final class Emergency {
             ]
             return options
         }
-        let founders = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
-        for index in options.indices { options[index].initialCluster = founders }
+        let initialMembers = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
+        for index in options.indices { options[index].initialCluster = initialMembers }
         servers = try options.map { try TestServer(martlet, $0) }
         variables = [
             "ETCDCTL_ENDPOINTS": servers.map { "https://" + $0.endpoint }.joined(separator: ","),

@@ -64,10 +64,10 @@ import Testing
         guard let martlet = Programs.martlet(for: "doctor") else { return }
         try await withDirectory { directory in
             var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
-            let founders = (0..<2).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
+            let initialMembers = (0..<2).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
             for index in 0..<2 {
                 options[index].name = "m\(index)"
-                options[index].initialCluster = founders
+                options[index].initialCluster = initialMembers
             }
             var servers = try options.map { try TestServer(martlet, $0) }
             try await RunningMember.connected(to: [servers[0].endpoint]) { client in

@@ -64,7 +64,7 @@ import Testing
         guard let martlet = Programs.martlet(for: "martletctl kubernetes") else { return }
         try await withStoppedMember { directory in
             let data = directory + "/old"
-            let database = try DatabaseFile(inDirectory: data, patience: .zero).open(writing: true)
+            let database = try DatabaseFile(inDirectory: data, lockTimeout: .zero).open(writing: true)
             let transaction = try database.beginWrite()
             var members = try #require(try transaction.bucket(Array("members".utf8))).cursor()
             _ = try members.first()

@@ -10,8 +10,8 @@ import Testing
         guard let program = RunningMember.program(kind) else { return }
         try await withDirectory { directory in
             var options = (0..<4).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
-            let founders = (0..<3).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
-            for index in 0..<4 { (options[index].name, options[index].initialCluster) = ("m\(index)", founders) }
+            let initialMembers = (0..<3).map { "m\($0)=\(options[$0].peerURL)" }.joined(separator: ",")
+            for index in 0..<4 { (options[index].name, options[index].initialCluster) = ("m\(index)", initialMembers) }
             let servers = try options.prefix(3).map { try TestServer(program, $0) }
             // Each member lists its own URLs before the others do.
             for server in servers {

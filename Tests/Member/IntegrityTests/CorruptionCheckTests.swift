@@ -3,8 +3,8 @@ import MartletIntegrity
 import MartletMVCC
 import Testing
 
-private func mine(_ hash: UInt32, compacted: Int64 = -1, revision: Int64 = 10) -> CorruptionCheck.Own {
-    CorruptionCheck.Own(
+private func mine(_ hash: UInt32, compacted: Int64 = -1, revision: Int64 = 10) -> CorruptionCheck.LocalHash {
+    CorruptionCheck.LocalHash(
         MemberID(1), KeyValueHash(hash: hash, compactRevision: compacted, revision: revision), applied: LogIndex(20))
 }
 

@@ -24,7 +24,7 @@ private struct Trial {
     /// - Returns: the decisions, without what is only logged.
     mutating func handle(_ event: (inout DataIntegrity, inout IntegrityStep) -> Void) -> [IntegrityDecision] {
         var step = IntegrityStep(
-            localID: MemberID(1), now: now, requestLimit: now + .seconds(5), quarantine: quarantine)
+            localID: MemberID(1), now: now, requestDeadline: now + .seconds(5), quarantine: quarantine)
         step.isLeader = isLeader
         (step.hasLeader, step.reading) = (true, reading)
         step.memberCount = 3
@@ -63,7 +63,7 @@ private struct Trial {
     @Test func thePeersOfALargeStoreHaveTimeToReadIt() {
         var trial = Trial()
         trial.reading = .seconds(600)
-        _ = trial.handle { $0.suspectSelf($1) }
+        _ = trial.handle { $0.scheduleSelfCheck($1) }
         #expect(trial.handle { $0.update(&$1) } == [.hashStore])
         #expect(trial.hashed(7) == [.send(.askHashes(number: 1, revision: 10, reading: .seconds(600)))])
         trial.now = trial.now + .seconds(600)

@@ -185,8 +185,8 @@ extension Instant {
             #expect(left >= .seconds(11), "\(id)")
             perSecond[Int(left.components.seconds) - 11] += 1
         }
-        #expect(perSecond.allSatisfy { $0 <= LessorLimits.endsPerSecond + 1 }, "\(perSecond)")
-        #expect(perSecond.prefix(3).allSatisfy { $0 >= LessorLimits.endsPerSecond - 1 }, "\(perSecond)")
+        #expect(perSecond.allSatisfy { $0 <= LessorLimits.expiriesPerSecond + 1 }, "\(perSecond)")
+        #expect(perSecond.prefix(3).allSatisfy { $0 >= LessorLimits.expiriesPerSecond - 1 }, "\(perSecond)")
         // Few are left where they are, and so are those that end far from each other.
         let few = primary((1...999).map { lease($0, 10) })
         #expect((1...999).allSatisfy { few.timeToLive(of: LeaseID($0), at: .at(0))?.left == .seconds(11) })

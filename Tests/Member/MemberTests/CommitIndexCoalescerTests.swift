@@ -79,7 +79,7 @@ import Testing
         #expect(filter(&held, [append(b, commit: 5)], at: start) == [append(b, commit: 5)])
         // The other one's went on waiting.
         #expect(held.due == start + CommitIndexCoalescer.limit)
-        let later = start + CommitIndexCoalescer.eagerness
+        let later = start + CommitIndexCoalescer.eagerPeriod
         #expect(filter(&held, [append(b, commit: 6)], at: later) == [append(c, commit: 4), append(b, commit: 6)])
         #expect(filter(&held, [append(b, commit: 7)], at: later).isEmpty)
     }

@@ -52,12 +52,12 @@ import Testing
     }
 
     @Test(arguments: [(minutes: 60, isKept: true), (minutes: 24 * 60, isKept: false)])
-    func rareCompactionsKeepNoRoom(minutes: Int, isKept: Bool) {
+    func rareCompactionsKeepNoHeadroom(minutes: Int, isKept: Bool) {
         let start = Instant(nanoseconds: 0)
         var cycles = CompactionCycles(now: start)
         let rooms = (0..<4).map { number in
             defer { cycles.wrote(1000) }
-            return cycles.room(compacted: Int64(number), at: start + .seconds(60 * minutes * number))
+            return cycles.headroom(compacted: Int64(number), at: start + .seconds(60 * minutes * number))
         }
         #expect(rooms == (isKept ? [0, 0, 2000, 2000] : [0, 0, 0, 0]))
     }

@@ -172,16 +172,16 @@ import Testing
 
     /// What entries did, compared window by window, shows differences outside of the keys, too; equal keys do not end
     /// that quarantine, other data do.
-    @Test(arguments: [false, true]) func whoIsOutvotedByTheHashOverEffectsGoesIntoQuarantine(resyncs: Bool) throws {
+    @Test(arguments: [false, true]) func whoIsOutvotedByApplyChecksumsGoesIntoQuarantine(resyncs: Bool) throws {
         let cluster = try started { $0.resyncsCorruptMember = resyncs }
         let odd = (try #require(cluster.leader) + 1) % 3
-        let window = try finishWindow(at: odd, cluster)
-        let other = PeerChecksums(windows: [ApplyChecksum.Window(index: window.index, hash: window.hash ^ 1)])
+        let interval = try finishInterval(at: odd, cluster)
+        let other = PeerChecksums(intervals: [ApplyChecksum.Interval(index: interval.index, hash: interval.hash ^ 1)])
         let others = (0..<3).filter { $0 != odd }
-        cluster[odd].receive(.effects(of: cluster.id(others[0]), other))
+        cluster[odd].receive(.applyChecksums(of: cluster.id(others[0]), other))
         try cluster.step()
         #expect(cluster[odd].core.quarantine == nil, "one against one")
-        cluster[odd].receive(.effects(of: cluster.id(others[1]), other))
+        cluster[odd].receive(.applyChecksums(of: cluster.id(others[1]), other))
         #expect(try cluster.run { $0[odd].core.quarantine != nil })
         #expect(cluster[odd].core.quarantine?.evidence == .effects)
         // Nor does a restart, after which the windows are forgotten.

@@ -15,8 +15,8 @@ import Testing
 @Suite("Divergence") struct DivergenceTests {
     private static func divergence(_ member: UInt64, at index: UInt64, hash: UInt32 = 2) -> Divergence {
         Divergence(
-            member: MemberID(member), local: ApplyChecksum.Window(index: LogIndex(index), hash: 1),
-            remote: ApplyChecksum.Window(index: LogIndex(index), hash: hash))
+            member: MemberID(member), local: ApplyChecksum.Interval(index: LogIndex(index), hash: 1),
+            remote: ApplyChecksum.Interval(index: LogIndex(index), hash: hash))
     }
 
     @Test("The first finding about a member is kept, told once, counted and shown until it is settled")

@@ -9,8 +9,8 @@ import SwiftProtobuf
 import Testing
 
 @Suite("A flood of changes") struct FloodTests {
-    private func cluster(window: Int = 32 << 10) throws -> SimulatedCluster {
-        let cluster = try SimulatedCluster.ready { $0.changeWindowBytes = window }
+    private func cluster(writeBudget: Int = 32 << 10) throws -> SimulatedCluster {
+        let cluster = try SimulatedCluster.ready { $0.writeBudgetBytes = writeBudget }
         for i in 0..<3 { try put("first", "v", at: i, cluster) }
         return cluster
     }
@@ -42,7 +42,7 @@ import Testing
 
     @Test("waits for a slow commit of the backend, before the quiet client would have to")
     func slowBackend() throws {
-        let cluster = try SimulatedCluster.ready { ($0.changeWindowBytes, $0.logBacklogBytes) = (8192, 200_000) }
+        let cluster = try SimulatedCluster.ready { ($0.writeBudgetBytes, $0.logBacklogBytes) = (8192, 200_000) }
         let leader = try #require(cluster.leader)
         try put("first", "v", at: leader, cluster)
         cluster.busyBackends = [0, 1, 2]
@@ -111,7 +111,7 @@ import Testing
 
     @Test("of grants takes turns like any other")
     func grants() throws {
-        let cluster = try cluster(window: 2 << 10)
+        let cluster = try cluster(writeBudget: 2 << 10)
         let member = cluster[try #require(cluster.leader)]
         let grant: [UInt8] = try Etcdserverpb_LeaseGrantRequest.with { $0.ttl = 60 }.serializedBytes()
         member.post((100..<300).map { ClientRequest(callID: $0, client: 1, body: .leaseGrant(grant)) })

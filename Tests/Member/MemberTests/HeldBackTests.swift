@@ -103,7 +103,7 @@ import Testing
         let paused = (leader + 1) % 3
         cluster.cutOff = [paused]
         for _ in 0..<100 { try put("k", "v", at: leader, cluster) }
-        cluster.stopReading(paused, room: 0)
+        cluster.stopReading(paused, capacity: 0)
         cluster.cutOff = []
         try #require(try cluster.run { $0.snapshotsSent == 1 })
         for number in 0..<200 {

@@ -106,7 +106,7 @@ import Testing
     @Test func aLossyLinkOnlyDelaysTheTransfer() throws {
         let cluster = try started([0, 0, 1])
         for round in 1...4 as ClosedRange<UInt64> where cluster.leader == 0 {
-            cluster.stopReading(2, room: 10_000)
+            cluster.stopReading(2, capacity: 10_000)
             cluster[0].post([ClientRequest(callID: round, body: try KV.put("k", "v"))])
             try cluster.pass(.milliseconds(350))
             cluster.resumeReading(2)
@@ -156,7 +156,7 @@ import Testing
         case .silent: cluster.cutOff = [2]
         case .hangingLog: cluster.stalled = [2]
         case .slowLog: cluster[2].syncTime = .milliseconds(150)
-        case .lagging: cluster.stopReading(2, room: 10_000)
+        case .lagging: cluster.stopReading(2, capacity: 10_000)
         case .cutFromAPeer: cluster[2].receive(.activity(of: cluster.id(1), since: nil))
         }
         for step in 1...650 as ClosedRange<UInt64> {
@@ -174,7 +174,7 @@ import Testing
 
     @Test(arguments: [1, 2], [false, true]) func aSuccessorIsChosenByHealthThenPriority(high: Int, lags: Bool) throws {
         let cluster = try started([5, high == 1 ? 0 : -1, high == 2 ? 0 : -1])
-        if lags { cluster.stopReading(high, room: 100) }
+        if lags { cluster.stopReading(high, capacity: 100) }
         try put("k", "v", at: 0, cluster)
         try cluster.pass(.seconds(1))
         cluster[0].leave()

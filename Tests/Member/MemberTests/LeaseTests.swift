@@ -180,7 +180,8 @@ import Testing
         #expect(cluster[0].core.isLeader && !renewsAtOnce(id, at: 0, cluster, callID: 22))
     }
 
-    @Test(arguments: [(1, true), (2, false)]) func membersThatWereNeverHeard(count: Int, keepsWindow: Bool) throws {
+    @Test(arguments: [(1, true), (2, false)]) func membersThatWereNeverHeard(count: Int, keepsLeaderLease: Bool) throws
+    {
         let cluster = try started { ($0.electionTimeout, $0.learnerLimit) = (.seconds(3), 2) }
         let leader = try #require(cluster.leader)
         try pass(.seconds(6), cluster)
@@ -192,12 +193,12 @@ import Testing
         try pass(.milliseconds(300), cluster)
         cluster.paused = Set(0..<3).subtracting([leader])
         try pass(.seconds(2), cluster)
-        #expect(renewsAtOnce(id, at: leader, cluster, callID: 20) == keepsWindow)
+        #expect(renewsAtOnce(id, at: leader, cluster, callID: 20) == keepsLeaderLease)
         cluster[leader].post([
             ClientRequest(callID: 21, body: .lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(id))))
         ])
         cluster[leader].iterate()
-        #expect((cluster[leader].responses[21] != nil) == keepsWindow)
+        #expect((cluster[leader].responses[21] != nil) == keepsLeaderLease)
     }
 
     /// Operators give a far member a long timeout, so that it does not lead.

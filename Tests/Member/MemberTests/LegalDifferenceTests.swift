@@ -24,10 +24,10 @@ import Testing
         try cluster.restart(odd)
         let grant = Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = ("app", "root") }
         _ = try ask(.auth(.change(.authUserGrantRole, try grant.serializedBytes())), at: odd, cluster).get()
-        _ = try finishWindow(at: odd, cluster)
+        _ = try finishInterval(at: odd, cluster)
         try cluster.pass(.seconds(9))
         #expect(cluster[odd].core.quarantine == nil && cluster[odd].core.divergences.isEmpty)
-        #expect(cluster[odd].core.statistics().effectsAgreed.count == 2)
+        #expect(cluster[odd].core.statistics().applyChecksumsAgreed.count == 2)
     }
 
     @Test(arguments: [false, true]) func aQuarantineByTheFirstChecksumsEndsIfTheRowsAreEqual(differs: Bool) throws {

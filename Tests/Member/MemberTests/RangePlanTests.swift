@@ -81,7 +81,7 @@ import Testing
         _ = try call(.txn(try puts.serializedBytes(), .write), member)
         let range = Etcdserverpb_RangeRequest.with { ($0.key, $0.rangeEnd) = (Data([0]), Data([0])) }
         var request = ClientRequest(callID: 0, body: .range(try range.serializedBytes() + [7 << 3, 1]))
-        request.window = 1
+        request.partSize = 1
         let before = member.core.applier.store.counters.ranges
         member.post(
             (UInt64(0)..<1000).map { number in

@@ -87,7 +87,7 @@ import Testing
         #expect(former != nil)
         if isReplacedAgain { try replaceStore() } else { cluster.clock.advance(MemberLimits.pinDuration) }
         #expect(try cluster.run(upTo: .seconds(1)) { _ in former == nil })
-        #expect(cluster[follower].recalledRevision == rest.pin?.revision)
+        #expect(cluster[follower].revokedPinRevision == rest.pin?.revision)
         #expect(try ask(.rangePart(rest), at: follower, cluster) == .failure(.compacted))
     }
 }

@@ -18,9 +18,9 @@ import Testing
 
     /// Finishes a window of entries, and has a member hear that they had other effects on both others.
     private func outvote(_ odd: Int, _ cluster: SimulatedCluster) throws {
-        let window = try finishWindow(at: odd, cluster)
-        let other = PeerChecksums(windows: [ApplyChecksum.Window(index: window.index, hash: window.hash ^ 1)])
-        for i in 0..<3 where i != odd { cluster[odd].receive(.effects(of: cluster.id(i), other)) }
+        let interval = try finishInterval(at: odd, cluster)
+        let other = PeerChecksums(intervals: [ApplyChecksum.Interval(index: interval.index, hash: interval.hash ^ 1)])
+        for i in 0..<3 where i != odd { cluster[odd].receive(.applyChecksums(of: cluster.id(i), other)) }
         #expect(try cluster.run { $0[odd].core.divergenceSuspects == [$0.id(odd)] }, "it is told in any case")
     }
 

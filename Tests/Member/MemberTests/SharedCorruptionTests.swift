@@ -50,15 +50,15 @@ import Testing
     }
 
     /// Puts at a member until it has finished another window of entries.
-    private func finishNextWindow(at i: Int, _ cluster: SimulatedCluster) throws {
-        let last: LogIndex? = cluster[i].core.statistics().effects.last?.index
+    private func finishNextInterval(at i: Int, _ cluster: SimulatedCluster) throws {
+        let last: LogIndex? = cluster[i].core.statistics().applyChecksums.last?.index
         let calls: [UInt64] = Array(100..<200)
-        for _ in 0..<12 where cluster[i].core.statistics().effects.last?.index == last {
+        for _ in 0..<12 where cluster[i].core.statistics().applyChecksums.last?.index == last {
             cluster[i].post(try calls.map { ClientRequest(callID: $0, body: try KV.put("k\($0 % 9)", "v")) })
             try #require(try cluster.run { cluster in calls.allSatisfy { cluster[i].responses[$0] != nil } })
             for call in calls { _ = cluster[i].takeResponse(call) }
         }
-        try #require(cluster[i].core.statistics().effects.last?.index != last)
+        try #require(cluster[i].core.statistics().applyChecksums.last?.index != last)
     }
 
     // MARK: Quarantine
@@ -83,7 +83,7 @@ import Testing
                     row.count == 13 && row[0] == 0 ? Array(row[..<11]) + [row[11] ^ 1, row[12]] : nil
                 }
             }
-            try finishNextWindow(at: 2, cluster)
+            try finishNextInterval(at: 2, cluster)
             try cluster.pass(.seconds(9))
             #expect(quarantined(cluster) == [0], "after member \(i) has differed")
         }
@@ -141,10 +141,10 @@ import Testing
         let leader: Int = try #require(cluster.leader)
         let (behind, current): (Int, Int) = ((leader + offset) % 3, (leader + 3 - offset) % 3)
         cluster.cutOff = [behind]
-        try finishNextWindow(at: leader, cluster)
-        let window: ApplyChecksum.Window = try #require(cluster[leader].core.statistics().effects.last)
-        let other = PeerChecksums(windows: [ApplyChecksum.Window(index: window.index, hash: window.hash ^ 1)])
-        for i in [behind, current] { cluster[leader].receive(.effects(of: cluster.id(i), other)) }
+        try finishNextInterval(at: leader, cluster)
+        let interval: ApplyChecksum.Interval = try #require(cluster[leader].core.statistics().applyChecksums.last)
+        let other = PeerChecksums(intervals: [ApplyChecksum.Interval(index: interval.index, hash: interval.hash ^ 1)])
+        for i in [behind, current] { cluster[leader].receive(.applyChecksums(of: cluster.id(i), other)) }
         cluster.cutOff = []
         return (cluster, leader, behind, current)
     }

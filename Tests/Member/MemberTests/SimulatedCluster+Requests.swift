@@ -19,11 +19,11 @@ func put(_ key: String, _ value: String, at i: Int, _ cluster: SimulatedCluster)
 }
 
 /// Puts at a member until a window of entries is over whose effects the members compare.
-func finishWindow(at i: Int, _ cluster: SimulatedCluster) throws -> ApplyChecksum.Window {
+func finishInterval(at i: Int, _ cluster: SimulatedCluster) throws -> ApplyChecksum.Interval {
     for batch in 0..<6 {
         let callIDs = (1...200).map { UInt64(batch * 200 + $0) }
         cluster[i].post(try callIDs.map { ClientRequest(callID: $0, body: try KV.put("k\($0 % 9)", "v")) })
         #expect(try cluster.run { cluster in callIDs.allSatisfy { cluster[i].responses[$0] != nil } })
     }
-    return try #require(cluster[i].core.statistics().effects.first)
+    return try #require(cluster[i].core.statistics().applyChecksums.first)
 }

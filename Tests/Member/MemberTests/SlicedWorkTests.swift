@@ -242,7 +242,7 @@ import Testing
             #expect(member.run { $0.takeResponse(1) != nil })
         }
         var request = ClientRequest(callID: 1, body: try KV.all())
-        request.window = 1 << 20
+        request.partSize = 1 << 20
         member.post([request])
         #expect(member.run { $0.responses[1] != nil })
         let beginning = try #require(member.takeResponse(1)).get()
@@ -291,7 +291,7 @@ import Testing
             response += try #require(member.takeResponse(1)).get()
             rest = member.cursors[1]
         }
-        #expect(try KV.pairs(response).count == 20 && member.recalledRevision > 0)
+        #expect(try KV.pairs(response).count == 20 && member.revokedPinRevision > 0)
         #expect(member.run { $0.responses[3] != nil && !$0.isCompacting })
     }
 
@@ -301,10 +301,10 @@ import Testing
         member.post([compaction])
         #expect(member.run { $0.responses[3] != nil })
         #expect(!member.run(upTo: .seconds(5)) { !$0.isCompacting })
-        #expect(member.recalledRevision == 0)
+        #expect(member.revokedPinRevision == 0)
         member.clock.advance(MemberLimits.pinDuration)
-        #expect(member.run { $0.recalledRevision == rest.pin?.revision } && member.isCompacting)
-        member.clock.advance(MemberLimits.recallDuration)
+        #expect(member.run { $0.revokedPinRevision == rest.pin?.revision } && member.isCompacting)
+        member.clock.advance(MemberLimits.pinRevocationTimeout)
         #expect(member.run { !$0.isCompacting })
         member.post([ClientRequest(callID: 1, body: .rangePart(rest))])
         #expect(member.run { $0.responses[1] != nil })

@@ -37,7 +37,7 @@ import Testing
         let follower = (leader + 1) % 3
         try put(moment.puts, at: leader, cluster)
         for _ in 0..<5 { try cluster.step() }
-        cluster.stopReading(follower, room: 6)
+        cluster.stopReading(follower, capacity: 6)
         try put(76, at: leader, cluster)
         #expect(try cluster.run { $0.unread[follower]?.snapshots.isEmpty == false })
         cluster.readAppends(follower)

@@ -63,7 +63,7 @@ import Testing
         let behind = (leader + 1) % 3
         let body = isChange ? try KV.put("k", "v") : try KV.get("k")
         #expect(try ask(body, as: Self.alice, at: behind, cluster) == .failure(.permissionDenied), "the control")
-        cluster.stopReading(behind, room: 100)
+        cluster.stopReading(behind, capacity: 100)
         let grant = Etcdserverpb_AuthRoleGrantPermissionRequest.with {
             $0.name = "writers"
             $0.perm.permType = .readwrite
@@ -97,7 +97,7 @@ import Testing
     ) throws -> Result<[UInt8], EtcdError> {
         let (cluster, leader) = try started()
         let behind = (leader + 1) % 3
-        cluster.stopReading(behind, room: 100)
+        cluster.stopReading(behind, capacity: 100)
         let grant = Etcdserverpb_AuthUserGrantRoleRequest.with {
             $0.user = "alice"
             $0.role = "root"

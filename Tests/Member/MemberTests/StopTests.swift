@@ -33,7 +33,7 @@ import Testing
         configuration.dataDirectory = directory
         configuration.backendMapCapacity = 64 << 20
         configuration.peerURLs = ["http://127.0.0.1:1"]
-        configuration.initialCluster = [FoundingMember(name: "m1", peerURL: "http://127.0.0.1:1")]
+        configuration.initialCluster = [InitialMember(name: "m1", peerURL: "http://127.0.0.1:1")]
         configuration.backendBatchInterval = .microseconds(50)
         let platform = MemberPlatform(
             disk: disk, clock: LinuxClock(), threads: LinuxThreads(), entropy: LinuxEntropy(),

@@ -102,7 +102,7 @@ import Testing
     func readsThatWaitForAReadIndex(login: Login, change: Change, expected: EtcdError?) throws {
         let site = try Site()
         let (behind, credentials) = ((site.leader + 1) % 3, try site.credentials(login))
-        site.cluster.stopReading(behind, room: 100)
+        site.cluster.stopReading(behind, capacity: 100)
         try site.make(change)
         var requests = try zip([Read.key, .stream, .txn, .bounded], 100...).map { try request($0, $1, credentials) }
         requests[3].maxStaleness = .milliseconds(900)
@@ -120,7 +120,7 @@ import Testing
         let lease = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 1000) }
         try site.ask(.leaseGrant(try lease.serializedBytes()))
         try site.cluster.pass(.milliseconds(200))
-        site.cluster.stopReading(behind, room: 100)
+        site.cluster.stopReading(behind, capacity: 100)
         try site.make(change)
         try site.put(["k-later"], "v", lease: 7)
         let body = ClientRequest.Body.lease(LeaseRequest(.timeToLive(keys: true), of: LeaseID(7)))

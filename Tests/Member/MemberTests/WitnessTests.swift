@@ -7,7 +7,7 @@ import Testing
 
 /// Whose data count as proof against a member.
 @Suite struct WitnessTests {
-    private static let own: CorruptionCheck.Own = CorruptionCheck.Own(
+    private static let own: CorruptionCheck.LocalHash = CorruptionCheck.LocalHash(
         MemberID(1), KeyValueHash(hash: 7, compactRevision: -1, revision: 10), applied: LogIndex(20))
 
     private func peer(_ id: UInt64, _ hash: UInt32, isQuarantined: Bool = false) -> PeerHash {
@@ -26,18 +26,18 @@ import Testing
     /// - Parameter hashes: of each member's windows. None has heard of a quarantine yet.
     /// - Returns: the members that go into quarantine, counted from 0.
     private func quarantined(by hashes: [[UInt32]]) -> [Int] {
-        let windows: [[ApplyChecksum.Window]] = hashes.map { hashes in
-            hashes.enumerated().map { ApplyChecksum.Window(index: LogIndex(UInt64($0 + 1) * 1000), hash: $1) }
+        let intervals: [[ApplyChecksum.Interval]] = hashes.map { hashes in
+            hashes.enumerated().map { ApplyChecksum.Interval(index: LogIndex(UInt64($0 + 1) * 1000), hash: $1) }
         }
         let now: Instant = Instant(nanoseconds: 0)
-        return windows.indices.filter { i in
+        return intervals.indices.filter { i in
             var state: DataIntegrity = integrity()
-            var step = IntegrityStep(localID: MemberID(UInt64(i + 1)), now: now, requestLimit: now, quarantine: nil)
-            step.memberCount = windows.count
-            for j in windows.indices where j != i {
-                state.received(PeerChecksums(windows: windows[j]), from: MemberID(UInt64(j + 1)), &step)
+            var step = IntegrityStep(localID: MemberID(UInt64(i + 1)), now: now, requestDeadline: now, quarantine: nil)
+            step.memberCount = intervals.count
+            for j in intervals.indices where j != i {
+                state.received(PeerChecksums(intervals: intervals[j]), from: MemberID(UInt64(j + 1)), &step)
             }
-            state.compareChecksums(windows[i], &step)
+            state.compareChecksums(intervals[i], &step)
             return step.quarantine != nil
         }
     }

@@ -9,7 +9,7 @@ import Testing
         let b = MemberID(peerURLs: ["http://127.0.0.1:27403"], token: "capture")
         #expect(a.description == "54831013d0c4c21b")
         #expect(b.description == "cb263faff2566314")
-        #expect(ClusterID(foundedBy: [b, a]).description == "da3057c806f95c7e")
+        #expect(ClusterID(initialMembers: [b, a]).description == "da3057c806f95c7e")
         #expect(
             MemberID(peerURLs: ["http://b:1", "http://a:1"], token: "t")
                 == MemberID(peerURLs: ["http://a:1", "http://b:1"], token: "t"))

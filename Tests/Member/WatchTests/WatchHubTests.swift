@@ -57,7 +57,7 @@ final class TestWatches {
                 for message in output.messages {
                     let (former, announced) = pieces.removeValue(forKey: stream) ?? ([], nil)
                     let (bytes, left) = (
-                        former + output.bytes[message], message == output.messages.last ? output.left : 0
+                        former + output.bytes[message], message == output.messages.last ? output.remainingBytes : 0
                     )
                     #expect(announced ?? bytes.count + left == bytes.count + left)
                     guard left == 0 else {

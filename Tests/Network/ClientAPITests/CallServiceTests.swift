@@ -51,7 +51,7 @@ import Testing
         loop.run()
         #expect(a.events.filter { $0 != .flush } == [.respond(1, [1, 2]), .fail(3, 11, EtcdError.compacted.message)])
         #expect(b.events == [.respond(1, [9]), .flush])
-        #expect(service.callsUnderWay == 0)
+        #expect(service.callsInFlight == 0)
         #expect(service.counters.finished(.range, .ok) == 2)
         #expect(service.counters.finished(.range, .outOfRange) == 1)
         #expect(service.counters.bytesSent == 3)
@@ -118,7 +118,7 @@ import Testing
         let error = EtcdError.tooManyRequests
         #expect(
             a.events == [.fail(1, error.code.rawValue, error.message), .fail(3, error.code.rawValue, error.message)])
-        #expect(service.callsUnderWay == 0)
+        #expect(service.callsInFlight == 0)
         #expect(service.counters.refusals == [.mailbox: 2] && a.workBytes == 0)
     }
 

@@ -92,7 +92,7 @@ final class CandidacyWorld: @unchecked Sendable {
                 watches.append((call, key, revision, continuation))
                 return events
             },
-            keepTrying: { [self] attempt in
+            retryInBackground: { [self] attempt in
                 Task(executorPreference: executor) { while await !attempt() {} }
             })
     }

@@ -22,12 +22,13 @@ import Testing
     private func ask(
         _ target: String, method: String = "GET", host: String? = "localhost:2379", origin: String? = nil,
         scope: HTTPEndpoints.Scope? = nil, threads: (@Sendable () -> [ThreadUsage])? = nil,
-        tlsFiles: TLSFileReports = TLSFileReports(), survey: Console.Survey? = nil
+        tlsFiles: TLSFileReports = TLSFileReports(), collectReports: Console.PeerReportFetcher? = nil
     ) throws -> HTTPResponse {
         let service = makeService(loop, member)
         let endpoints = HTTPEndpoints(
             scope: scope ?? .client(AccessControl(hosts: [], origins: [])), serverVersion: "3.7.1", record: record,
-            processStatistics: { ProcessStatistics() }, threads: threads, tlsFiles: tlsFiles, survey: survey,
+            processStatistics: { ProcessStatistics() }, threads: threads, tlsFiles: tlsFiles,
+            collectReports: collectReports,
             logger: silent)
         var headers = HTTPHeaders()
         for (name, value) in [("Host", host), ("Origin", origin)] {
@@ -38,7 +39,7 @@ import Testing
         var response: HTTPResponse?
         answer.assumeIsolated().whenSuccess { response = $0 }
         loop.run()
-        if survey != nil { loop.advanceTime(by: .seconds(1)) }
+        if collectReports != nil { loop.advanceTime(by: .seconds(1)) }
         return try #require(response)
     }
 
@@ -107,8 +108,10 @@ import Testing
                 Dictionary(uniqueKeysWithValues: try round.map { (MemberID($0), try JSON.parse(Array($1.utf8))) })
             }
             let count: Mutex<Int> = Mutex(0)
-            let survey: Console.Survey = { $0(reports[count.withLock { exchange(&$0, with: $0 + 1) }]) }
-            return try ask(target, survey: survey).body
+            let collectReports: Console.PeerReportFetcher = {
+                $0(reports[count.withLock { exchange(&$0, with: $0 + 1) }])
+            }
+            return try ask(target, collectReports: collectReports).body
         }
         func leader(hearing bytes: Int) -> [UInt64: String] {
             [2: #"{"leader":"2","received_bytes":{"3":"\#(bytes)","4":"\#(bytes)"}}"#]
@@ -386,8 +389,8 @@ import Testing
         member.walFsync.observe(0.003)
         member.walFsync.observe(100)
         member.alarms = [.init(member: MemberID(5), kind: .noSpace)]
-        let window = ApplyChecksum.Window(index: LogIndex(3000), hash: 1)
-        member.effects = [window]
+        let interval = ApplyChecksum.Interval(index: LogIndex(3000), hash: 1)
+        member.applyChecksums = [interval]
         member.quarantine = "other rows"
         var peer = NetworkStatistics.Peer(MemberID(5))
         peer.clockDifference = -0.25
@@ -397,7 +400,7 @@ import Testing
         member.divergencesFound = 2
         member.divergences = [
             Divergence(
-                member: MemberID(5), local: window, remote: ApplyChecksum.Window(index: LogIndex(3000), hash: 2))
+                member: MemberID(5), local: interval, remote: ApplyChecksum.Interval(index: LogIndex(3000), hash: 2))
         ]
         member.members = [.init(id: MemberID(0xABC), name: "n", peerURLs: [], clientURLs: [], isLearner: false)]
         var puts = Histogram(from: 0.0001, doubling: 20)

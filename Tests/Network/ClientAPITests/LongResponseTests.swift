@@ -31,8 +31,8 @@ import Testing
     private func begin(_ method: MartletClientAPI.Method, _ request: [UInt8]) throws {
         var calls = [call(1, method, request)]
         service.receive(&calls, on: connection)
-        #expect(try #require(member.submissions.last?.last).window > 0)
-        var (budget, out) = (ReadBudget(units: .max, window: 40), [UInt8]())
+        #expect(try #require(member.submissions.last?.last).partSize > 0)
+        var (budget, out) = (ReadBudget(units: .max, partSize: 40), [UInt8]())
         let begun =
             method == .txn
             ? try real.store.beginTxn(TxnCommand(request), in: request, header: TestStore.header, &budget, into: &out)
@@ -50,10 +50,10 @@ import Testing
 
     /// - Returns: false if no part is asked for.
     private func answerPart() throws -> Bool {
-        guard service.callsUnderWay > 0, case .rangePart(let cursor)? = member.submissions.last?.last?.body else {
+        guard service.callsInFlight > 0, case .rangePart(let cursor)? = member.submissions.last?.last?.body else {
             return false
         }
-        var (budget, out) = (ReadBudget(units: .max, window: 20), [UInt8]())
+        var (budget, out) = (ReadBudget(units: .max, partSize: 20), [UInt8]())
         let next = try real.store.appendPart(from: cursor, isHeld: true, header: TestStore.header, &budget, into: &out)
         try answer(.success(out), next: next)
         return true
@@ -67,9 +67,9 @@ import Testing
         connection.events.compactMap { if case .fail(_, _, let message) = $0 { message } else { nil } }.first
     }
 
-    private func recall(through revision: Int64) {
+    private func revokePins(through revision: Int64) {
         var batch = ResponseBatch()
-        batch.recalledRevision = revision
+        batch.revokedPinRevision = revision
         member.deliver(batch)
         loop.run()
     }
@@ -96,8 +96,8 @@ import Testing
         }
         var calls = try (1...3000).map { call($0, .txn, try txn.serializedBytes()) }
         service.receive(&calls, on: connection)
-        let windows = member.submissions.joined().map { Int($0.window) }
-        #expect(windows.first == 1 << 20 && 2 * windows.reduce(0, +) < 384 << 20)
+        let partSizes = member.submissions.joined().map { Int($0.partSize) }
+        #expect(partSizes.first == 1 << 20 && 2 * partSizes.reduce(0, +) < 384 << 20)
     }
 
     @Test func aSortedStreamIsOneMessageInPieces() throws {
@@ -108,16 +108,16 @@ import Testing
         #expect(try Etcdserverpb_RangeStreamResponse(serializedBytes: received).rangeResponse == real.range(range))
     }
 
-    @Test func aRecalledResponseIsReadAtOnceIfThereIsRoom() throws {
+    @Test func aResponseWithARevokedPinIsReadAtOnceIfItFits() throws {
         try begin(.range, Self.range.serializedBytes())
-        recall(through: real.store.currentRevision - 1)
+        revokePins(through: real.store.currentRevision - 1)
         #expect(try !answerPart())
         connection.room = 50
-        recall(through: real.store.currentRevision)
+        revokePins(through: real.store.currentRevision)
         #expect(try !answerPart())
         connection.room = .max
-        recall(through: real.store.currentRevision)
-        #expect(member.submissions.last?.last?.window == ClientRequest.unlimitedWindow)
+        revokePins(through: real.store.currentRevision)
+        #expect(member.submissions.last?.last?.partSize == ClientRequest.unlimitedPartSize)
         while try answerPart() {}
         #expect(try Etcdserverpb_RangeResponse(serializedBytes: received) == real.range(Self.range))
         #expect(connection.events.contains(.end(1)))

@@ -49,7 +49,7 @@ import Testing
         }
         try answer(.success([1]), next: cursor)
         #expect(takeEvents() == [.send(1, [1])])
-        #expect(member.submissions.count == 1 && service.callsUnderWay == 0)
+        #expect(member.submissions.count == 1 && service.callsInFlight == 0)
 
         service.drained(1, on: connection)
         #expect(member.submissions.count == 2)
@@ -70,7 +70,7 @@ import Testing
         try answer(.success([2, 3]))
         #expect(takeEvents() == [.send(1, [2, 3]), .end(1)])
         service.drained(1, on: connection)
-        #expect(member.submissions.count == 3 && service.callsUnderWay == 0)
+        #expect(member.submissions.count == 3 && service.callsInFlight == 0)
         #expect(service.counters.finished(.rangeStream, .ok) == 1)
         #expect(service.counters.bytesSent == 3)
     }
@@ -89,7 +89,7 @@ import Testing
         // A member without room for requests only delays the next part.
         member.state.withLock { $0.isFull = true }
         service.drained(1, on: connection)
-        #expect(takeEvents() == [.send(1, [1])] && service.callsUnderWay == 0)
+        #expect(takeEvents() == [.send(1, [1])] && service.callsInFlight == 0)
         member.state.withLock { $0.isFull = false }
         loop.advanceTime(by: .seconds(1))
         try answer(.success([2]))
@@ -107,7 +107,7 @@ import Testing
         }
         try answer(.success([1, 2]))
         #expect(takeEvents() == [.send(1, [0x0A, 2, 1, 2]), .end(1)])
-        #expect(member.submissions.count == 1 && service.callsUnderWay == 0)
+        #expect(member.submissions.count == 1 && service.callsInFlight == 0)
         #expect(service.counters.finished(.rangeStream, .ok) == 1)
     }
 

@@ -33,7 +33,7 @@ import Testing
     /// nothing.
     private func run(
         _ copy: BackendCopy, version: String = "3.7.0", takes: Int = .max, isReading: Bool = true,
-        patience: TimeAmount = TimeAmount(TestSupport.patience)
+        stallTimeout: TimeAmount = TimeAmount(TestSupport.patience)
     ) async throws -> (events: [FakeConnection.Event], outcome: GRPCCode?) {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         return try await loop.flatSubmit {
@@ -43,7 +43,7 @@ import Testing
             var taken = 0
             stream = SnapshotStream(
                 BackendSnapshot(copy: copy, storageVersion: version), to: 1, on: connection, eventLoop: loop,
-                patience: patience, logger: silent, window: { 1 << 20 }
+                stallTimeout: stallTimeout, logger: silent, partSize: { 1 << 20 }
             ) { event in
                 switch event {
                 case .sent:
@@ -110,7 +110,7 @@ import Testing
     @Test func aClientThatTakesNothingGetsAnError() async throws {
         try await withBackend { file, _ in
             let copy = try file.beginCopy(named: "test")
-            let (events, outcome) = try await run(copy, isReading: false, patience: .milliseconds(50))
+            let (events, outcome) = try await run(copy, isReading: false, stallTimeout: .milliseconds(50))
             #expect(outcome == .resourceExhausted)
             guard case .fail(1, GRPCCode.resourceExhausted.rawValue, _)? = events.last(where: { $0 != .flush }) else {
                 Issue.record("\(events.suffix(3))")

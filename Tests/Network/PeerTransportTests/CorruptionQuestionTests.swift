@@ -51,8 +51,8 @@ import Testing
         await a.stop()
     }
 
-    @Test(arguments: [SelfFinding.quarantined, .confirmed, .unknown])
-    func theAccusedAnswers(finding: SelfFinding) async throws {
+    @Test(arguments: [SelfCheckResult.quarantined, .confirmed, .unknown])
+    func theAccusedAnswers(finding: SelfCheckResult) async throws {
         let (a, b) = try await pair()
         send(.reportDivergence(b.id), by: a)
         #expect(

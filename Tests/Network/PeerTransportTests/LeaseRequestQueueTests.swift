@@ -17,23 +17,23 @@ import Testing
 
     @Test(arguments: 1...4 as ClosedRange<UInt64>) func aFloodIsBoundedAndDelaysNoOtherClient(seed: UInt64) {
         var (queue, random) = (LeaseRequestQueue(), SeededGenerator(seed: seed))
-        var (underWay, ended, asked) = ([ForwardedLeaseRequest](), [UInt64](), UInt64(0))
-        while asked < 1500 || !underWay.isEmpty {
-            let isNew = asked < 1500 && (underWay.isEmpty || random.next() % 4 > 0)
+        var (inFlight, ended, asked) = ([ForwardedLeaseRequest](), [UInt64](), UInt64(0))
+        while asked < 1500 || !inFlight.isEmpty {
+            let isNew = asked < 1500 && (inFlight.isEmpty || random.next() % 4 > 0)
             let changed: ForwardedLeaseRequest
             if isNew {
                 changed = request(asked, of: random.next() % 10 > 0 ? 0 : .random(in: 1...20, using: &random))
                 asked += 1
                 queue.append(changed)
             } else {
-                changed = underWay.remove(at: .random(in: underWay.indices, using: &random))
+                changed = inFlight.remove(at: .random(in: inFlight.indices, using: &random))
                 queue.finish(changed.client)
                 ended.append(changed.number)
                 if random.next() % 300 == 0 { ended += queue.takeWaiting(of: changed.client).map(\.number) }
             }
-            while let next = queue.next(of: changed.client, at: start) { underWay.append(next) }
-            #expect(underWay.count <= PeerLimits.leaseRequests + 20)
-            #expect(!isNew || underWay.contains { $0.client == changed.client })
+            while let next = queue.next(of: changed.client, at: start) { inFlight.append(next) }
+            #expect(inFlight.count <= PeerLimits.leaseRequests + 20)
+            #expect(!isNew || inFlight.contains { $0.client == changed.client })
         }
         #expect(ended.sorted() == Array(0..<asked) && queue.isEmpty)
     }

@@ -64,11 +64,11 @@ import Testing
     @Test func anotherURLAfterAFailure() {
         var urls = PeerURLs(["a", "b"])
         #expect(urls.current == "a")
-        urls.moveOn()
+        urls.advance()
         #expect(urls.current == "b")
         urls.replace(with: ["a", "b"])
         #expect(urls.current == "b", "the same list changes nothing")
-        urls.moveOn()
+        urls.advance()
         #expect(urls.current == "a")
         urls.replace(with: ["c"])
         #expect(urls.current == "c")
@@ -77,12 +77,12 @@ import Testing
 }
 
 /// What Martlet members tell each other of the windows of the log.
-@Suite struct EffectsNoteTests {
+@Suite struct ChecksumHeaderTests {
     private let note = ChecksumHeader(
         cluster: ClusterID(0xda30_57c8_06f9_5c7e), member: MemberID(0x8e9e_05c5),
         checksums: PeerChecksums(
             origin: LogIndex(2741),
-            windows: [
+            intervals: [
                 .init(index: LogIndex(3000), hash: 0x0f5a_2b3c), .init(index: LogIndex(4000), hash: 0xFFFF_FFFF),
             ]))
 

@@ -87,11 +87,13 @@ import Testing
         #expect(await a.reaches(b))
         #expect(await b.reaches(a))
         var work = PeerWork()
-        work.effects = PeerChecksums(isQuarantined: true)
+        work.applyChecksums = PeerChecksums(isQuarantined: true)
         a.transport.send(work)
         #expect(
             await becomesTrue {
-                b.host.contains { if case .effects(a.id, let account) = $0 { account.isQuarantined } else { false } }
+                b.host.contains {
+                    if case .applyChecksums(a.id, let account) = $0 { account.isQuarantined } else { false }
+                }
             })
         #expect(await becomesTrue { await extraProbes() == 1 })
         for sender in ["1", "77", "x"] {

@@ -85,7 +85,7 @@ import Testing
                 transport.withStatistics { done.resume(returning: $0) }
             }
         }
-        #expect(begun.peers.first?.snapshotsSent.underWay == 1)
+        #expect(begun.peers.first?.snapshotsSent.inFlight == 1)
         #expect(
             await becomesTrue { a.host.contains { if case .snapshotSent(_, false) = $0 { true } else { false } } })
         // The first piece does not wait.
@@ -102,7 +102,7 @@ import Testing
         #expect(sent.snapshotsSent.durations.count == 1 && sent.snapshotsSent.durations.sum > least)
         let received = try #require(await b.statistics().peers.first)
         #expect(received.id == a.id && received.receivedBytes >= UInt64(size))
-        #expect(received.snapshotsReceived.succeeded == 1 && received.snapshotsReceived.underWay == 0)
+        #expect(received.snapshotsReceived.succeeded == 1 && received.snapshotsReceived.inFlight == 0)
         #expect(received.receiveFailures == 0)
         copy.close()
         try file.close()
@@ -112,7 +112,7 @@ import Testing
 
     @Test func aReceiverThatHangsIsGivenUp() async throws {
         let hanging = try await RoguePeer { _ in .silence }
-        let a = try await TestPeer(1, snapshotSilence: .milliseconds(300))
+        let a = try await TestPeer(1, snapshotIdleTimeout: .milliseconds(300))
         var options = BackendFile.Options()
         options.mapCapacity = 1 << 24
         let file = try BackendFile.open("\(a.directory)/source", on: LinuxDisk(), options: options)
@@ -149,7 +149,7 @@ import Testing
         a.transport.send(work)
         #expect(await becomesTrue { a.host.contains { if case .snapshotSent(_, true) = $0 { true } else { false } } })
         let sent = try #require(await a.statistics().peers.first)
-        #expect(sent.snapshotsSent.failed == 1 && sent.snapshotsSent.underWay == 0)
+        #expect(sent.snapshotsSent.failed == 1 && sent.snapshotsSent.inFlight == 0)
         #expect(sent.snapshotsSent.durations.count == 0)
         #expect(sent.disconnections == 1 && sent.sendFailures >= 1)
         await a.stop()

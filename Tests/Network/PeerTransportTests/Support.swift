@@ -147,7 +147,7 @@ final class TestPeer {
         _ id: UInt64, clusterID: ClusterID = TestPeer.clusterID, version: String = "3.7.1",
         snapshotBytesPerSecond: UInt64 = 0, clock: any Clock = LinuxClock(), security: TLSSettings? = nil,
         dialling: ClientTLS? = nil, source: SocketAddress? = nil, servesDatabaseInsecurely: Bool = false,
-        snapshotSilence: Duration = patience, connections: Int = PeerLimits.connections,
+        snapshotIdleTimeout: Duration = patience, connections: Int = PeerLimits.connections,
         checkDatabase: @escaping DatabaseCheck = { _, _ in }
     ) async throws {
         scheme = security == nil ? "http" : "https"
@@ -170,7 +170,7 @@ final class TestPeer {
             }, dialTLS: try dialling ?? security.map { try ClientTLS($0, disk: LinuxDisk(), logger: logger) },
             source: source,
             servesDatabaseInsecurely: servesDatabaseInsecurely)
-        settings.snapshotSilence = snapshotSilence
+        settings.snapshotIdleTimeout = snapshotIdleTimeout
         settings.connectionLimit = ConnectionLimit(maximum: connections)
         transport = RaftTransport(settings, eventLoop: Self.group.next(), logger: logger)
         let identity = PeerIdentity(

@@ -113,23 +113,24 @@ import Testing
         let c = try await TestPeer(3, clusterID: ClusterID(99))
         let account = PeerChecksums(
             origin: LogIndex(700),
-            windows: [
-                ApplyChecksum.Window(index: LogIndex(1000), hash: 7),
-                ApplyChecksum.Window(index: LogIndex(2000), hash: 0xFFFF_FFFF),
+            intervals: [
+                ApplyChecksum.Interval(index: LogIndex(1000), hash: 7),
+                ApplyChecksum.Interval(index: LogIndex(2000), hash: 0xFFFF_FFFF),
             ])
         func tell(_ peer: TestPeer) {
             var work = PeerWork()
-            work.effects = account
+            work.applyChecksums = account
             peer.transport.send(work)
         }
         func heard() -> [PeerChecksums] {
-            a.host.all.compactMap { if case .effects(b.id, let account) = $0 { account } else { nil } }
+            a.host.all.compactMap { if case .applyChecksums(b.id, let account) = $0 { account } else { nil } }
         }
         a.know(b, c)
         tell(b)
         tell(c)
         #expect(await becomesTrue { heard() == [account] })
-        #expect(!a.host.contains { if case .effects(c.id, _) = $0 { true } else { false } }, "of another cluster")
+        #expect(
+            !a.host.contains { if case .applyChecksums(c.id, _) = $0 { true } else { false } }, "of another cluster")
         for peer in [a, b, c] { await peer.stop() }
     }
 

@@ -41,12 +41,14 @@ import Testing
         }
         let plan = try MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members)
         #expect(plan.voters.map(\.id) == [1, 2] && plan.initialCluster.contains("m4="))
-        try await plan.checkRoom { 2 }
-        await #expect(throws: AdministrationError.self) { try await plan.checkRoom { 1 } }
-        await #expect(throws: AdministrationError.self) { try await plan.checkRoom { nil } }
-        try await MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.dropLast()).checkRoom { nil }
+        try await plan.checkLearnerCapacity { 2 }
+        await #expect(throws: AdministrationError.self) { try await plan.checkLearnerCapacity { 1 } }
+        await #expect(throws: AdministrationError.self) { try await plan.checkLearnerCapacity { nil } }
+        try await MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.dropLast()).checkLearnerCapacity {
+            nil
+        }
         let second = try MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.suffix(3))
-        await #expect(throws: AdministrationError.self) { try await second.checkRoom { 2 } }
+        await #expect(throws: AdministrationError.self) { try await second.checkLearnerCapacity { 2 } }
         #expect(throws: AdministrationError.self) {
             try MemberReplacement(of: 3, name: nil, peerURLs: nil, among: members.suffix(2))
         }

@@ -67,6 +67,6 @@ import Testing
         let copied = try TestStore(on: disk, path: "copied")
         #expect(try copied.all() == all)
         #expect(try copied.file.check() == [])
-        #expect(copied.file.notice == nil)
+        #expect(copied.file.openWarning == nil)
     }
 }

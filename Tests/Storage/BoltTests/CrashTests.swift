@@ -12,7 +12,7 @@ import Testing
         var acknowledged: UInt64 = 1
         var error: BoltError?
         var pagesMoved = 0
-        var bytesCut: Int64 = 0
+        var bytesTruncated: Int64 = 0
     }
 
     enum Kind: CaseIterable {
@@ -57,7 +57,7 @@ import Testing
                 let statistics = try tx.commit()
                 run.acknowledged = database.statistics.transactionID
                 run.pagesMoved += statistics.pagesMoved
-                run.bytesCut += statistics.bytesCut
+                run.bytesTruncated += statistics.bytesTruncated
                 if kind == .reclaim, step % 7 == 2 { reader = try database.beginRead() }
                 if step % 7 == 4 { reader?.close() }
             }
@@ -110,7 +110,7 @@ import Testing
         let whole = run(kind, UInt64(seed), on: disk)
         #expect(whole.error == nil)
         #expect(disk.syncCount >= 2 * kind.commits)
-        if kind == .reclaim { #expect(whole.pagesMoved > 20 && whole.bytesCut > 0) }
+        if kind == .reclaim { #expect(whole.pagesMoved > 20 && whole.bytesTruncated > 0) }
         for sync in 1...disk.syncCount {
             let disk = SimDisk()
             disk.stop(atSync: sync)
@@ -138,7 +138,7 @@ import Testing
             let damaged = disk.crash(.keepUnsynced)
             try damaged.flipBit(0, at: Int64(id % 2) * 1024 + 40, of: "db")
             let older = try Database.open("db", on: damaged, options: kind.options)
-            #expect(older.notice != nil && older.statistics.transactionID == id - 1)
+            #expect(older.openWarning != nil && older.statistics.transactionID == id - 1)
             #expect(try Model(older) == run.states[id - 1], "\(context), older meta page")
             #expect(try older.check() == [], "\(context), older meta page")
         }
@@ -169,7 +169,7 @@ import Testing
             if run.error == nil { break }
             let context = "seed \(seed), sync \(after + 1) fails"
             let database = try Database.open("db", on: disk, options: Kind.changes.options)
-            try database.renewMeta()
+            try database.rewriteMetaPage()
             let found = try Model(database)
             let id = database.statistics.transactionID
             #expect(found == run.states[id], "\(context)")

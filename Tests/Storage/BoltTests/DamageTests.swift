@@ -5,7 +5,7 @@ import PlatformSim
 import Testing
 
 /// Damaged files never answer wrongly in silence: what opens is the state that was written, or the version before it
-/// with a notice, and otherwise an error says where the damage is.
+/// with a warning, and otherwise an error says where the damage is.
 @Suite struct DamageTests {
     /// A file of ours with nested and inline buckets, branches and overflow pages, and what its last two versions hold.
     private struct Sample {
@@ -60,7 +60,7 @@ import Testing
         }
         #expect(try database.check() == [], "\(context)")
         if model == sample.newest { return .same }
-        #expect(model == sample.older && database.notice != nil, "\(context): a wrong answer")
+        #expect(model == sample.older && database.openWarning != nil, "\(context): a wrong answer")
         return .older
     }
 

@@ -72,7 +72,7 @@ import Testing
 
         try disk.install(image, at: "copy")
         let opened = try Database.open("copy", on: disk, options: smallOptions())
-        #expect(opened.notice == nil)
+        #expect(opened.openWarning == nil)
         #expect(try Model(opened) == kept)
         #expect(try opened.check() == [])
         #expect(opened.statistics.transactionID == copy.transactionID)
@@ -93,7 +93,7 @@ import Testing
         #expect(copy.transactionID == 0)
         try disk.install(try copy.read(at: 0, count: Int(copy.size)), at: "copy")
         let opened = try Database.open("copy", on: disk, options: smallOptions())
-        #expect(opened.notice == nil)
+        #expect(opened.openWarning == nil)
         #expect(opened.statistics.transactionID == 0)
         let tx = try opened.beginWrite()
         try tx.createBucket([1])
@@ -118,7 +118,7 @@ import Testing
         for number in 0..<50 {
             // Random changes need not shorten the file, so the last commits empty it.
             let statistics = try number < 40 ? writer.commit() : writer.commitEmptyVersion()
-            if statistics.bytesCut > 0 { cuts += 1 }
+            if statistics.bytesTruncated > 0 { cuts += 1 }
             versions[database.statistics.transactionID] = writer.model
         }
         during.database.withLock { $0 = nil }

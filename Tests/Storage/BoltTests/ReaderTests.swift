@@ -22,7 +22,7 @@ import Testing
         let reports = database.readers
         #expect(reports.map(\.name) == ["old range", "snapshot"])
         #expect(reports.map(\.versionsBehind) == [3, 2])
-        #expect(reports[0].heldBytes > reports[1].heldBytes && reports[1].heldBytes > 2 * 10 * 4096)
+        #expect(reports[0].pinnedBytes > reports[1].pinnedBytes && reports[1].pinnedBytes > 2 * 10 * 4096)
         #expect(reports.allSatisfy { !$0.isExpired })
         let pending = database.statistics.pendingPages
         old.close()
@@ -35,7 +35,7 @@ import Testing
     /// A reader that holds up too much is refused. Its pages come back when it is closed; a copy's at once.
     @Test func holdingUpTooMuchIsRefused() throws {
         var options = smallOptions()
-        options.maxHeldBytes = 100 * 4096
+        options.maxPinnedBytes = 100 * 4096
         let database = try Database.open("db", on: SimDisk(), options: options)
         for generation in 1...3 { try commit(database, generation) }
         let read = try database.beginRead(named: "forgotten")

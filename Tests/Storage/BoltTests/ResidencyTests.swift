@@ -20,7 +20,7 @@ import Testing
         try writer.close()
 
         var options = Database.Options()
-        options.isSecondLook = true
+        options.opensWithoutLock = true
         let bucket = try #require(try Database.open(path, on: LinuxDisk(), options: options).beginRead().bucket([1]))
         try LinuxDisk().open(path, .read).releaseCache(upTo: 1 << 30)
         // The kernel keeps the pages that the search for the bucket has mapped.

@@ -18,7 +18,7 @@ import Testing
             let statistics = try tx.commit()
             // A commit does a bounded part: what it moves, a page of overflow more than allowed at most.
             #expect(statistics.pagesMoved * database.pageSize <= (512 << 10) + 64 * database.pageSize)
-            #expect(statistics.bytesCut <= 16 << 20)
+            #expect(statistics.bytesTruncated <= 16 << 20)
             commits += 1
             try #require(commits < 5000, "it does not end: \(database.statistics)")
         }
@@ -88,17 +88,17 @@ import Testing
     }
 
     /// Each cycle appends rows of one to three pages, and then deletes those of the cycle before it.
-    @Test(arguments: [0, 8 << 20]) func aSteadyCycleMovesPagesOnlyWithoutRoom(room: Int) throws {
+    @Test(arguments: [0, 8 << 20]) func aSteadyCycleMovesPagesOnlyWithoutHeadroom(headroom: Int) throws {
         let database = try Database.open("db", on: SimDisk(), options: smallOptions())
         var (moved, cut, hadWork) = (0, Int64(0), false)
-        func commit(room: Int, _ change: (WriteTransaction) throws -> Void) throws {
+        func commit(headroom: Int, _ change: (WriteTransaction) throws -> Void) throws {
             let tx = try database.beginWrite()
-            tx.keepRoom(room)
+            tx.setHeadroom(headroom)
             try tx.createBucketIfMissing(bytes("meta"))
             try tx.createBucketIfMissing(bytes("key"))
             try change(tx)
             let statistics = try tx.commit()
-            (moved, cut) = (moved + statistics.pagesMoved, cut + statistics.bytesCut)
+            (moved, cut) = (moved + statistics.pagesMoved, cut + statistics.bytesTruncated)
             hadWork = hadWork || database.statistics.hasReclaimWork
         }
         for cycle in 0..<6 {
@@ -107,17 +107,17 @@ import Testing
                 for i in start..<start + 40 {
                     run.append(key: rowKey(i), value: Array(repeating: 1, count: i * 997 % 12000))
                 }
-                try commit(room: room) { try $0.putSorted(run, in: bytes("key")) }
+                try commit(headroom: headroom) { try $0.putSorted(run, in: bytes("key")) }
             }
             var run = SortedRun()
             for i in max(0, cycle - 1) * 400..<cycle * 400 { run.append(key: rowKey(i)) }
-            try commit(room: room) { try $0.deleteSorted(run, in: bytes("key")) }
+            try commit(headroom: headroom) { try $0.deleteSorted(run, in: bytes("key")) }
         }
-        guard room > 0 else { return #expect(moved > 100) }
+        guard headroom > 0 else { return #expect(moved > 100) }
         #expect(moved == 0 && cut == 0 && !hadWork)
 
         let size = database.statistics.size
-        try commit(room: 0) { _ in }
+        try commit(headroom: 0) { _ in }
         try settle(database, changes: false)
         #expect(database.statistics.size < size * 2 / 3)
         #expect(try database.check() == [])
@@ -129,7 +129,7 @@ import Testing
         var run = SortedRun()
         for i in 0..<8000 where i % 3 != 0 { run.append(key: rowKey(i)) }
         let tx = try database.beginWrite()
-        tx.keepRoom(1 << 30)
+        tx.setHeadroom(1 << 30)
         try tx.deleteSorted(run, in: bytes("key"))
         try tx.commit()
         let size = database.statistics.size
@@ -262,7 +262,7 @@ import Testing
         for i in 0..<200 where failure == nil {
             let tx = try database.beginWrite()
             try tx.put([1], [UInt8(i)], in: bytes("meta"))
-            failure = try tx.commit().cutFailure
+            failure = try tx.commit().truncationError
         }
         #expect(failure?.reason == .io)
         try settle(database)

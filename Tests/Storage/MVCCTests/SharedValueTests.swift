@@ -30,13 +30,15 @@ import Testing
             let row = StoredKeyValue(createRevision: 2, modRevision: main, version: 1, lease: main % 3)
             let (value, shares) = (entry[3...].dropLast(random.next(below: 9)), !random.chance(1, in: 4))
             for backend in backends {
-                backend.beginEffects(of: LogIndex(UInt64(main))) { [] }
+                backend.beginChecksumming(of: LogIndex(UInt64(main))) { [] }
                 backend.putRow(
                     Revision(main: main), row, key: [1], value: value, sharesValue: shares && backend === backends[0])
-                backend.endEffects()
+                backend.endChecksumming()
                 backend.setConsistentIndex(LogIndex(UInt64(main)), term: Term(1))
             }
-            #expect(backends[0].effects == backends[1].effects && backends[0].liveBytes == backends[1].liveBytes)
+            #expect(
+                backends[0].applyChecksum == backends[1].applyChecksum && backends[0].liveBytes == backends[1].liveBytes
+            )
             guard random.chance(1, in: 6) else { continue }
             #expect(try rows(of: backends[0]) == rows(of: backends[1]), "seed \(seed), revision \(main)")
             for (store, batch) in zip(stores, batches) {

@@ -10,8 +10,8 @@ import Testing
         return String(decoding: SpaceLedger.prefix(of: bytes.span.bytes), as: UTF8.self)
     }
 
-    private func surveyed(_ store: KeyValueStore) throws -> SpaceLedger {
-        while store.hasRowsToSurvey { try store.surveyRows(limit: 7) }
+    private func scanned(_ store: KeyValueStore) throws -> SpaceLedger {
+        while store.hasRowsToScan { try store.scanRows(limit: 7) }
         return try #require(store.ledger)
     }
 
@@ -36,14 +36,14 @@ import Testing
             case 2 where real.store.currentRevision - 9 > max(0, real.store.compactRevision):
                 try real.store.compact(real.store.currentRevision - 9)
             case 3, 4: _ = try real.store.compactStep(limit: 5)
-            case 5, 6: try real.store.surveyRows(limit: 1 + random.next(below: 9))
+            case 5, 6: try real.store.scanRows(limit: 1 + random.next(below: 9))
             default: try real.put(key, String(repeating: "v", count: random.next(below: 3000)))
             }
         }
         try real.finishCompaction()
-        let followed = try surveyed(real.store)
+        let followed = try scanned(real.store)
         real.store.ledger = SpaceLedger(stepBytes: 0)
-        let fresh = try surveyed(real.store)
+        let fresh = try scanned(real.store)
         #expect(followed.bytes == fresh.bytes)
         for kind in 0..<4 {
             let prefix = Array("/r/\(kind)/".utf8)
@@ -51,11 +51,11 @@ import Testing
         }
         try real.put("/r/0/0", "a")
         try real.put("/r/0/0", "b")
-        let before = try surveyed(real.store)
+        let before = try scanned(real.store)
         let promised = try #require(before.compaction(freeing: 2000, through: real.store.currentRevision))
         try real.compact(promised.revision)
         try real.finishCompaction()
-        #expect(before.bytes - (try surveyed(real.store).bytes) == promised.bytes)
+        #expect(before.bytes - (try scanned(real.store).bytes) == promised.bytes)
     }
 
     @Test(arguments: 1...20 as ClosedRange<UInt64>) func aStartNeedsNoSecondPassOverTheRows(seed: UInt64) throws {
@@ -74,12 +74,12 @@ import Testing
         try real.commit()
         let sizes = try #require(try real.reopen())
         real.store.ledger = SpaceLedger(stepBytes: 0)
-        real.store.surveyRows(sizes)
-        #expect(!real.store.hasRowsToSurvey)
+        real.store.scanRows(sizes)
+        #expect(!real.store.hasRowsToScan)
         var noted = try #require(real.store.ledger)
         real.store.ledger = SpaceLedger(stepBytes: 0)
-        var read = try surveyed(real.store)
-        #expect(noted.bytes == read.bytes && noted.filling == read.filling)
+        var read = try scanned(real.store)
+        #expect(noted.bytes == read.bytes && noted.fastestGrowingPrefix == read.fastestGrowingPrefix)
         for revision in 1...real.store.currentRevision {
             let steps = [noted, read].map { $0.compaction(freeing: .max, through: revision) }
             #expect(
@@ -95,7 +95,7 @@ import Testing
         let real = try TestStore()
         real.store.ledger = SpaceLedger(stepBytes: 0)
         for _ in 2...11 { try real.put("k", String(repeating: "v", count: 1000)) }
-        let ledger = try surveyed(real.store)
+        let ledger = try scanned(real.store)
         #expect(ledger.compaction(freeing: 2500, through: 11)?.revision == 5)
         #expect(ledger.compaction(freeing: .max, through: 8)?.revision == 8)
         #expect(ledger.compaction(freeing: .max, through: 2) == nil)
@@ -106,17 +106,18 @@ import Testing
         real.store.ledger = SpaceLedger(stepBytes: 0)
         try real.put("old/k", "v")
         for number in 0..<SpaceLedger.accountLimit + 10 { try real.put("new\(number)/k", "v") }
-        let filling = try surveyed(real.store).filling
+        let fastestGrowingPrefix = try scanned(real.store).fastestGrowingPrefix
         try real.commit()
         let sizes = try #require(try real.reopen())
         real.store.ledger = SpaceLedger(stepBytes: 0)
-        real.store.surveyRows(sizes)
-        #expect(try filling.prefix == nil && surveyed(real.store).filling == filling)
+        real.store.scanRows(sizes)
+        #expect(
+            try fastestGrowingPrefix.prefix == nil && scanned(real.store).fastestGrowingPrefix == fastestGrowingPrefix)
         try real.compact(try real.delete("new", to: "nex"))
         try real.compact(try real.put("old/k", "w"))
         try real.finishCompaction()
-        let ledger = try surveyed(real.store)
-        #expect(ledger.filling == (Array("old/".utf8), ledger.bytes))
+        let ledger = try scanned(real.store)
+        #expect(ledger.fastestGrowingPrefix == (Array("old/".utf8), ledger.bytes))
     }
 
     @Test func rowsInTheFileWaitForTheirFetch() throws {
@@ -124,12 +125,12 @@ import Testing
         try real.put("/r/a/stored", "v")
         try real.commit()
         real.store.ledger = SpaceLedger(stepBytes: 0)
-        try real.store.surveyRows(limit: 9, isFetched: false)
+        try real.store.scanRows(limit: 9, isFetched: false)
         #expect(real.store.ledger?.bytes == 0)
         try #require(real.store.rowsToFetch(limit: 9)).perform()
-        let stored = try surveyed(real.store).bytes
+        let stored = try scanned(real.store).bytes
         try real.put("/r/a/buffered", "v")
-        try real.store.surveyRows(limit: 9, isFetched: false)
+        try real.store.scanRows(limit: 9, isFetched: false)
         #expect(try #require(real.store.ledger).bytes > stored && real.store.rowsToFetch(limit: 9) == nil)
     }
 }

@@ -98,18 +98,18 @@ import Testing
 
     @Test func halfOfThePreparedSegmentIsLentOnce() throws {
         let log = try create()
-        #expect(!log.pipeline.lendRoom())
+        #expect(!log.pipeline.releaseSpareSpace())
         try log.pipeline.prepare()
-        #expect(log.pipeline.lendRoom() && !log.pipeline.lendRoom() && !log.pipeline.isOverdue)
+        #expect(log.pipeline.releaseSpareSpace() && !log.pipeline.releaseSpareSpace() && !log.pipeline.isOverdue)
         #expect(try size(of: "wal/0.tmp") == Self.size / 2)
-        #expect(log.pipeline.makeRoom() && log.pipeline.isOverdue)
+        #expect(log.pipeline.freeSegment() && log.pipeline.isOverdue)
         #expect(try !disk.exists("wal/0.tmp"))
     }
 
     @Test func aCutLeavesTheOtherHalfForDeletions() throws {
         let log = try create()
         try log.pipeline.prepare()
-        #expect(log.pipeline.lendRoom())
+        #expect(log.pipeline.releaseSpareSpace())
         disk.inject(Fault(.allocate, path: ".tmp", .fail(.noSpace)))
         #expect(try !save(Int(Self.size), to: log) && log.pipeline.isOverdue)
         #expect(try size(of: "wal/0.tmp") == Self.size / 2)
@@ -125,7 +125,7 @@ import Testing
         try save(Int(Self.size), to: log)
         for _ in 0..<2 { try save(1, to: log) }
         try log.releaseLocks(upTo: log.lastIndex)
-        #expect(log.pipeline.makeRoom() != keepsAll)
+        #expect(log.pipeline.freeSegment() != keepsAll)
         #expect(try disk.exists(Self.first) == keepsAll)
     }
 

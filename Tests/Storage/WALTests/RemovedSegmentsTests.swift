@@ -81,7 +81,7 @@ import Testing
 
         _ = try log.purge(keeping: 6)
         disk.startRecording()
-        #expect(log.pipeline.lendRoom())
+        #expect(log.pipeline.releaseSpareSpace())
         #expect(log.pipeline.removed.isEmpty && truncations(disk) == 0, "the prepared segment stays whole")
     }
 

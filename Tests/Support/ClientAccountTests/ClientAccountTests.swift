@@ -55,7 +55,7 @@ import Testing
         #expect(world.hasRunOut || honest.flatMap(\.calls).allSatisfy { $0.stage == .served }, "seed \(seed)")
         #expect(world.most <= ClientWorld.budget.bytes, "seed \(seed)")
         world.cancelAll()
-        #expect(world.held == Holdings(), "seed \(seed)")
+        #expect(world.held == MemoryUsage(), "seed \(seed)")
     }
 
     @Test(arguments: [(1, 170, 200), (10, 100, 1000), (50, 10, 1000), (500, 1, 1000), (200, 1, 24)])

@@ -50,7 +50,7 @@ final class ClientWorld {
     private(set) var most = 0
     private(set) var hasRunOut = false
     /// Of all clients, except the one whose turn it is.
-    private(set) var held = Holdings()
+    private(set) var held = MemoryUsage()
 
     init(_ clients: [Client]) { self.clients = clients }
 

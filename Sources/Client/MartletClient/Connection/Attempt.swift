@@ -98,7 +98,8 @@ final class Attempt: Sendable {
     private func beginMonitoring(leave: @escaping @Sendable (Monitor<Endpoint>.Move) -> Void) {
         guard let monitoring else { return }
         monitor.begin(
-            ObjectIdentifier(self), at: endpoint, as: monitoring.kind, patience: monitoring.probeTimeout, leave: leave)
+            ObjectIdentifier(self), at: endpoint, as: monitoring.kind, probeTimeout: monitoring.probeTimeout,
+            leave: leave)
     }
 
     private func endMonitoring(isAbandoned: Bool = false) {

@@ -1,6 +1,6 @@
 internal import NIOCore
 
-/// The source of time and timers for `Monitor`, `Renewals` and `Tenure`. Their tests supply a manual clock.
+/// The source of time and timers for `Monitor`, `Renewals` and `LeaseLifetime`. Their tests supply a manual clock.
 package protocol ClientClock: Sendable {
     var now: ContinuousClock.Instant { get }
 

@@ -23,7 +23,7 @@ extension Connections {
                 })
             return WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
         } catch let status as RPCError {
-            let verdict = Verdict(status, from: "")
+            let verdict = AttemptFailure(status, from: "")
             guard verdict.isUnapplied, verdict.remedy == .none || verdict.remedy == .newToken && !canLogIn else {
                 throw status
             }

@@ -41,7 +41,7 @@ extension Connections {
             return .serves(term: max(list?.header.raftTerm ?? 0, range?.header.raftTerm ?? 0))
         } catch {
             guard let status = RPCError(ofCall: error) else { return .fails }
-            let verdict: Verdict = Verdict(status, from: endpoint.name)
+            let verdict: AttemptFailure = AttemptFailure(status, from: endpoint.name)
             endpoint.hasFailed(callBegunAt: first.start, isSilent: verdict.isSilent)
             return verdict.isUnapplied ? .refuses : .fails
         }
@@ -64,7 +64,7 @@ extension Connections {
         -> Response?
     {
         do { return try await attempt.unary(method, request) } catch let status as RPCError {
-            guard Verdict(status, from: "").remedy != .anotherMember else { throw status }
+            guard AttemptFailure(status, from: "").remedy != .anotherMember else { throw status }
             return nil
         }
     }

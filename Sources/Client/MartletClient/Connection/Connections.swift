@@ -71,7 +71,7 @@ package final class Connections: Sendable {
         repeat {
             do {
                 let list: Etcdserverpb_MemberListResponse = try await attempting(
-                    .repeatable, within: backgroundTimeout, at: nil
+                    .retryable, within: backgroundTimeout, at: nil
                 ) {
                     try await $0.unary(
                         "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true })
@@ -131,7 +131,7 @@ package final class Connections: Sendable {
                 monitoring: hasChoice && kind != .maintenance
                     ? Attempt.Monitoring(kind: kind, probeTimeout: probeTimeout) : nil,
                 isUrgent: isUrgent)
-            let verdict: Verdict
+            let verdict: AttemptFailure
             do {
                 let result = try await body(attempt)
                 // Only a call that needs a leader proves the endpoint healthy: a member without a leader, or in
@@ -177,7 +177,7 @@ package final class Connections: Sendable {
     /// Classifies the error of a failed attempt, and updates the health of its endpoint.
     /// - Throws: the call's final error, if the call must not be retried.
     private func classify(_ error: any Error, of attempt: Attempt, _ kind: CallKind, _ token: Tokens.Token?) throws
-        -> Verdict
+        -> AttemptFailure
     {
         let stage = attempt.end()
         let endpoint = attempt.endpoint
@@ -193,7 +193,7 @@ package final class Connections: Sendable {
         if lifetime.isStopped { throw failure(Lifetime.stopped) }
         // An error that is not from gRPC comes from the caller's own code, and is passed on unchanged.
         guard let status = RPCError(ofCall: error) else { throw error }
-        var verdict = Verdict(status, from: endpoint.name)
+        var verdict = AttemptFailure(status, from: endpoint.name)
         // Without a token text, authentication was off at login, so the server checked the call against the client's
         // certificate. A new login may succeed.
         if verdict.error.code == .permissionDenied, let token, token.text == nil { verdict.remedy = .newToken }

@@ -117,13 +117,13 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     // MARK: Calls
 
     package func begin(
-        _ attempt: ObjectIdentifier, at endpoint: Endpoint, as kind: CallKind, patience: Duration,
+        _ attempt: ObjectIdentifier, at endpoint: Endpoint, as kind: CallKind, probeTimeout: Duration,
         leave: @escaping @Sendable (Move) -> Void
     ) {
         let now: Instant = clock.now
         change { state in
             let call: Call = Call(
-                endpoint: endpoint, kind: kind, probeTimeout: patience, since: now, term: state.term, leave: leave)
+                endpoint: endpoint, kind: kind, probeTimeout: probeTimeout, since: now, term: state.term, leave: leave)
             state.calls[attempt] = call
         }
     }

@@ -33,7 +33,7 @@ struct Route: Sendable {
         handshake = isSecure ? try tls.handshake(offering: ["h2"], logger: logger) : nil
         #if os(Linux)
             let isDirect: Bool = url.isUnixSocket || configuration.resolver != nil
-            proxy = try ForwardProxy.ofProcess.flatMap {
+            proxy = try ForwardProxy.fromEnvironment.flatMap {
                 try !isDirect && $0.carries(.grpc, to: url.host, port: url.port) ? $0 : nil
             }
         #endif

@@ -65,7 +65,7 @@ extension EtcdClient {
             $0.keys = withKeys
         }
         let response: Etcdserverpb_LeaseTimeToLiveResponse = try await call(
-            "Lease/LeaseTimeToLive", request, as: .repeatable)
+            "Lease/LeaseTimeToLive", request, as: .retryable)
         guard response.ttl >= 0 else { return nil }
         let keys = response.keys.map(ByteString.init(bytes:)).filter { $0.data.starts(with: namespace.data) }
         return LeaseStatus(
@@ -109,23 +109,26 @@ extension EtcdClient {
         let clock: any ClientClock = connections.clock
         let asked: ContinuousClock.Instant = clock.now
         let lease: Lease = try await grantLease(timeToLive: timeToLive)
-        let tenure: Tenure = Tenure(lease, renewed: asked, readable: readable.map { namespace + $0 }, clock: clock)
+        let leaseLifetime: LeaseLifetime = LeaseLifetime(
+            lease, renewed: asked, readable: readable.map { namespace + $0 }, clock: clock)
         let result: Swift.Result<Result, any Error>
         do {
             let race = Race()
             connections.renewals.add(
-                Renewals.Holder(tenure, race: race, timeout: timeout, pinned: pinned.map { ObjectIdentifier($0) }) {
+                Renewals.Holder(
+                    leaseLifetime, race: race, timeout: timeout, pinned: pinned.map { ObjectIdentifier($0) }
+                ) {
                     batch in
                     Task.detached(executorPreference: connections.urgent) { await renew(batch) }
                 })
-            defer { connections.renewals.remove(tenure) }
+            defer { connections.renewals.remove(leaseLifetime) }
             // A slow grant, which waited for a leader or behind many others, must be renewed before `body` starts.
-            if clock.now > tenure.nextRenewal { try await tenure.awaitFirstRenewal(within: timeout) }
-            tenure.setAlarm(for: race)
-            defer { tenure.endAlarm() }
+            if clock.now > leaseLifetime.nextRenewal { try await leaseLifetime.awaitFirstRenewal(within: timeout) }
+            leaseLifetime.setAlarm(for: race)
+            defer { leaseLifetime.endAlarm() }
             result = .success(
                 try await race.run(
-                    { try await body(lease) }, against: tenure.expire,
+                    { try await body(lease) }, against: leaseLifetime.expire,
                     connections.lifetime.awaitStopping))
         } catch {
             if (error as? ClientError)?.code == .lost { connections.telemetry.lostLeases.increment() }
@@ -146,11 +149,12 @@ extension EtcdClient {
         do {
             try await connections.telemetry.observing(Attempt.renewal) {
                 try await connections.attempting(
-                    .repeatable, within: batch.limit, at: pinned, firstLimit: batch.tenures.map(\.attemptTimeout).max(),
+                    .retryable, within: batch.limit, at: pinned,
+                    firstLimit: batch.leaseLifetimes.map(\.attemptTimeout).max(),
                     isUrgent: true
                 ) { attempt in
                     do { try await renew(batch, in: attempt) } catch let status as RPCError {
-                        connections.renewals.note(Verdict(status, from: attempt.endpoint.name).error, in: batch)
+                        connections.renewals.note(AttemptFailure(status, from: attempt.endpoint.name).error, in: batch)
                         throw status
                     }
                 }
@@ -170,7 +174,7 @@ extension EtcdClient {
         let renewals: Renewals = connections.renewals
         // With no lease left to renew, this throws, because returning normally would mark the member as healthy.
         guard !renewals.openLeases(of: batch).isEmpty else { throw CancellationError() }
-        try await connections.catchUp(attempt, reading: batch.tenures.lazy.compactMap(\.readable).first)
+        try await connections.catchUp(attempt, reading: batch.leaseLifetimes.lazy.compactMap(\.readable).first)
         // The read may have waited for as long as a partition lasted, and holders may have left meanwhile.
         let leases: Set<Int64> = Set(renewals.openLeases(of: batch).map(\.rawValue))
         if leases.isEmpty { return }
@@ -182,7 +186,7 @@ extension EtcdClient {
     /// Renews a lease once, on a stream of its own.
     package func keepAlive(_ id: Int64) async throws -> Etcdserverpb_LeaseKeepAliveResponse {
         let response: Etcdserverpb_LeaseKeepAliveResponse = try await call(
-            Attempt.renewal, Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }, as: .repeatable)
+            Attempt.renewal, Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id }, as: .retryable)
         guard response.ttl > 0 else { throw Self.leaseNotFound }
         return response
     }

@@ -79,7 +79,7 @@ extension EtcdClient {
         request.limit = Int64(min(queue.permits, 1 << 30)) + 1
         request.keysOnly = true
         let response: Etcdserverpb_RangeResponse = try await retrying {
-            try await call("KV/Range", request, as: .repeatable)
+            try await call("KV/Range", request, as: .retryable)
         }
         let found = response.kvs.map { KeyValue($0, in: namespace) }
         // A reader's own key is not under the `blockers` prefix, so it needs a separate read.
@@ -110,7 +110,7 @@ extension EtcdClient {
     /// the retries.
     private func retrying<Result>(_ call: () async throws -> Result) async throws -> Result {
         while true {
-            do { return try await call() } catch let error as ClientError where error.isPassing {
+            do { return try await call() } catch let error as ClientError where error.isTransient {
                 try await Task.sleep(for: .milliseconds(20))
             }
         }

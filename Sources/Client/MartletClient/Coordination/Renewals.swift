@@ -6,7 +6,7 @@ internal import Synchronization
 /// lease is never renewed again, however long its batch waits for a member.
 package final class Renewals: Sendable {
     package struct Holder: Sendable {
-        let tenure: Tenure
+        let leaseLifetime: LeaseLifetime
         /// The race that runs the holder's body. It is aborted if the lease turns out to have ended.
         let race: Race
         /// The timeout of the first renewal, which the holder's body may be waiting for.
@@ -18,10 +18,10 @@ package final class Renewals: Sendable {
         let send: @Sendable (Batch) -> Void
 
         package init(
-            _ tenure: Tenure, race: Race, timeout: Duration, pinned: ObjectIdentifier?,
+            _ leaseLifetime: LeaseLifetime, race: Race, timeout: Duration, pinned: ObjectIdentifier?,
             send: @escaping @Sendable (Batch) -> Void
         ) {
-            self.tenure = tenure
+            self.leaseLifetime = leaseLifetime
             self.race = race
             self.timeout = timeout
             self.pinned = pinned
@@ -33,7 +33,7 @@ package final class Renewals: Sendable {
     package struct Batch: Sendable {
         fileprivate let number: Int
         /// The leases of the batch when it began. `openLeases(of:)` returns those that still need to be renewed.
-        let tenures: [Tenure]
+        let leaseLifetimes: [LeaseLifetime]
         /// The timeout for all attempts of the batch together.
         package let limit: Duration
     }
@@ -67,14 +67,15 @@ package final class Renewals: Sendable {
         var next: (due: ContinuousClock.Instant, timer: ClockTimer)?
         var batches: Int = 0
 
-        subscript(tenure: Tenure) -> Entry? {
-            get { entries[ObjectIdentifier(tenure)] }
-            set { entries[ObjectIdentifier(tenure)] = newValue }
+        subscript(leaseLifetime: LeaseLifetime) -> Entry? {
+            get { entries[ObjectIdentifier(leaseLifetime)] }
+            set { entries[ObjectIdentifier(leaseLifetime)] = newValue }
         }
 
         /// Returns the holders that are still waiting for an answer from this batch.
         func holders(in batch: Batch) -> [Holder] {
-            batch.tenures.compactMap { self[$0] }.filter { $0.phase == .renewing(batch: batch.number) }.map(\.holder)
+            batch.leaseLifetimes.compactMap { self[$0] }.filter { $0.phase == .renewing(batch: batch.number) }.map(
+                \.holder)
         }
     }
 
@@ -90,15 +91,15 @@ package final class Renewals: Sendable {
     // MARK: Holders
 
     package func add(_ holder: Holder) {
-        let tenure: Tenure = holder.tenure
-        state.withLock { $0[tenure] = Entry(holder: holder) }
+        let leaseLifetime: LeaseLifetime = holder.leaseLifetime
+        state.withLock { $0[leaseLifetime] = Entry(holder: holder) }
         // A lease that is already due waits a moment, so that it can be batched with others.
-        schedule(tenure, at: max(tenure.nextRenewal, clock.now + tenure.lease.timeToLive / 100))
+        schedule(leaseLifetime, at: max(leaseLifetime.nextRenewal, clock.now + leaseLifetime.lease.timeToLive / 100))
     }
 
-    package func remove(_ tenure: Tenure) {
+    package func remove(_ leaseLifetime: LeaseLifetime) {
         state.withLock { state in
-            state[tenure] = nil
+            state[leaseLifetime] = nil
             return state.entries.isEmpty ? state.next.take() : nil
         }?.timer.cancel()
     }
@@ -107,7 +108,7 @@ package final class Renewals: Sendable {
 
     /// The leases of a batch that are still held, and have had no answer.
     package func openLeases(of batch: Batch) -> [LeaseID] {
-        state.withLock { $0.holders(in: batch) }.map(\.tenure.lease.id)
+        state.withLock { $0.holders(in: batch) }.map(\.leaseLifetime.lease.id)
     }
 
     /// Records a member's answer to the renewal of one lease.
@@ -116,46 +117,48 @@ package final class Renewals: Sendable {
         for holder in settle(in: batch, where: { $0 == lease }) {
             guard exists else {
                 holder.race.lose(ClientError(.lost, "lease \(lease) has been revoked, or has expired"))
-                holder.tenure.hasFailed(EtcdClient.leaseNotFound, isRefusal: true)
+                holder.leaseLifetime.hasFailed(EtcdClient.leaseNotFound, isRefusal: true)
                 continue
             }
-            holder.tenure.wasRenewed(asOf: sent)
-            schedule(holder.tenure, at: holder.tenure.nextRenewal)
+            holder.leaseLifetime.wasRenewed(asOf: sent)
+            schedule(holder.leaseLifetime, at: holder.leaseLifetime.nextRenewal)
         }
     }
 
     /// Records the error of one attempt. The batch keeps retrying, possibly after its holders have given up.
     func note(_ error: ClientError, in batch: Batch) {
-        for holder in state.withLock({ $0.holders(in: batch) }) { holder.tenure.hasFailed(error, isRefusal: false) }
+        for holder in state.withLock({ $0.holders(in: batch) }) {
+            holder.leaseLifetime.hasFailed(error, isRefusal: false)
+        }
     }
 
     /// Ends a batch that has failed, and schedules a retry for its unanswered leases.
     package func fail(_ batch: Batch, with error: ClientError) {
         // A refusal does not name the lease that caused it, so it is conclusive only for a batch of one lease.
-        let isRefusal: Bool = !error.isPassing && batch.tenures.count == 1
+        let isRefusal: Bool = !error.isTransient && batch.leaseLifetimes.count == 1
         for holder in settle(in: batch, where: { _ in true }) {
-            holder.tenure.hasFailed(error, isRefusal: isRefusal)
-            let pause: Duration = isRefusal ? holder.tenure.lease.timeToLive / 10 : .milliseconds(20)
-            schedule(holder.tenure, at: clock.now + pause, isAlone: !error.isPassing)
+            holder.leaseLifetime.hasFailed(error, isRefusal: isRefusal)
+            let pause: Duration = isRefusal ? holder.leaseLifetime.lease.timeToLive / 10 : .milliseconds(20)
+            schedule(holder.leaseLifetime, at: clock.now + pause, isAlone: !error.isTransient)
         }
     }
 
     /// Removes the matching unanswered leases from a batch, and returns their holders.
     private func settle(in batch: Batch, where isMeant: (LeaseID) -> Bool) -> [Holder] {
         state.withLock { state in
-            let holders: [Holder] = state.holders(in: batch).filter { isMeant($0.tenure.lease.id) }
-            for holder in holders { state[holder.tenure]?.phase = .idle }
+            let holders: [Holder] = state.holders(in: batch).filter { isMeant($0.leaseLifetime.lease.id) }
+            for holder in holders { state[holder.leaseLifetime]?.phase = .idle }
             return holders
         }
     }
 
     // MARK: The timer
 
-    private func schedule(_ tenure: Tenure, at due: ContinuousClock.Instant, isAlone: Bool = false) {
+    private func schedule(_ leaseLifetime: LeaseLifetime, at due: ContinuousClock.Instant, isAlone: Bool = false) {
         state.withLock { state in
-            guard state[tenure] != nil else { return }
-            state[tenure]?.phase = .waiting(until: due)
-            state[tenure]?.isAlone = isAlone
+            guard state[leaseLifetime] != nil else { return }
+            state[leaseLifetime]?.phase = .waiting(until: due)
+            state[leaseLifetime]?.isAlone = isAlone
             setTimer(due, &state)
         }
     }
@@ -173,7 +176,7 @@ package final class Renewals: Sendable {
             state.next.take()?.timer.cancel()
             var kinds: [Kind: [Holder]] = [:]
             for (id, entry) in state.entries {
-                let timeToLive: Duration = entry.holder.tenure.lease.timeToLive
+                let timeToLive: Duration = entry.holder.leaseLifetime.lease.timeToLive
                 // Leases that are almost due are renewed early, so that they stay in the same batch from then on.
                 guard let due = entry.due, due <= now + (entry.isAlone ? .zero : timeToLive / 8) else { continue }
                 let kind: Kind = Kind(
@@ -194,10 +197,10 @@ package final class Renewals: Sendable {
     private static func begin(_ holders: [Holder], at now: ContinuousClock.Instant, _ state: inout State) -> Batch {
         state.batches += 1
         let number: Int = state.batches
-        for holder in holders { state[holder.tenure]?.phase = .renewing(batch: number) }
-        let limit: Duration = holders.reduce(holders[0].tenure.lease.timeToLive / 5) { limit, holder in
-            max(limit, holder.tenure.hasBeenRenewed ? holder.tenure.end - now : holder.timeout)
+        for holder in holders { state[holder.leaseLifetime]?.phase = .renewing(batch: number) }
+        let limit: Duration = holders.reduce(holders[0].leaseLifetime.lease.timeToLive / 5) { limit, holder in
+            max(limit, holder.leaseLifetime.hasBeenRenewed ? holder.leaseLifetime.end - now : holder.timeout)
         }
-        return Batch(number: number, tenures: holders.map(\.tenure), limit: limit)
+        return Batch(number: number, leaseLifetimes: holders.map(\.leaseLifetime), limit: limit)
     }
 }

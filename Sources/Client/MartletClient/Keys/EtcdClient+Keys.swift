@@ -65,7 +65,7 @@ extension EtcdClient {
         request.revision = revision ?? 0
         request.serializable = consistency == .serializable
         let response: Etcdserverpb_RangeResponse = try await call(
-            "KV/Range", request, as: request.serializable ? .local : .repeatable)
+            "KV/Range", request, as: request.serializable ? .local : .retryable)
         return Page(response, at: revision, in: namespace)
     }
 
@@ -83,7 +83,7 @@ extension EtcdClient {
                 var hasMore = true
                 return {
                     if rest.isEmpty, hasMore {
-                        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
+                        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .retryable)
                         rest = response.kvs[...]
                         hasMore = response.more
                         if request.revision <= 0 { request.revision = response.header.revision }

@@ -147,7 +147,7 @@ extension EtcdClient {
         let onlyReads: Bool = (transaction.success + transaction.failure).allSatisfy {
             if case .get = $0 { true } else { false }
         }
-        return try await commit(transaction, as: onlyReads ? .repeatable : .change)
+        return try await commit(transaction, as: onlyReads ? .retryable : .change)
     }
 
     func commit(_ transaction: Transaction, as kind: CallKind) async throws -> TransactionResult {

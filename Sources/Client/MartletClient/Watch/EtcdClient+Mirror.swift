@@ -56,7 +56,7 @@ private struct RangeMirror {
                 reader = nil
                 unconfirmed = nil
                 try await Task.sleep(for: .milliseconds(50))
-            } catch let error as ClientError where error.isPassing {
+            } catch let error as ClientError where error.isTransient {
                 if lose(error) { return state }
                 try await Task.sleep(for: .milliseconds(50))
             }

@@ -87,7 +87,7 @@ extension EtcdClient {
     func point(_ keys: KeyRange) async throws -> WatchTable.Point {
         var request = rangeRequest(keys)
         request.countOnly = true
-        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .repeatable)
+        let response: Etcdserverpb_RangeResponse = try await call("KV/Range", request, as: .retryable)
         return WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
     }
 

@@ -92,7 +92,7 @@ final class SharedWatches: Sendable {
         let earliestEnd = ContinuousClock.now + Self.shortestStream
         var failure = ClientError(.unavailable, "the member has ended the watch")
         do {
-            try await connections.attempting(.repeatable, within: connections.backgroundTimeout, at: pinned) {
+            try await connections.attempting(.retryable, within: connections.backgroundTimeout, at: pinned) {
                 attempt in
                 let start = try await connections.catchUp(attempt, reading: key)
                 attempt.hasDelivered()
@@ -108,7 +108,7 @@ final class SharedWatches: Sendable {
         } catch {
             failure = error as? ClientError ?? ClientError(.unavailable, innermostCause(of: error))
         }
-        guard failure.isPassing else { return change { $0.table.failed(stream, failure) } }
+        guard failure.isTransient else { return change { $0.table.failed(stream, failure) } }
         guard (try? await Task.sleep(until: earliestEnd)) != nil, !Task.isCancelled else { return }
         let hadContact = change { state in
             state.table.broke(stream, failure)
@@ -160,7 +160,7 @@ final class SharedWatches: Sendable {
             ) { try await $0.unary("Maintenance/Status", Etcdserverpb_StatusRequest()) }
             return WatchTable.hasExactProgress(version: status.version)
         } catch {
-            return (error as? ClientError)?.isPassing == true ? nil : false
+            return (error as? ClientError)?.isTransient == true ? nil : false
         }
     }
 
@@ -177,7 +177,7 @@ final class SharedWatches: Sendable {
             let reached = change { $0.table.reached(by: stream) }
             var point = WatchTable.Point()
             do {
-                point = try await connections.attempting(.repeatable, within: settings.keepaliveTimeout, at: endpoint) {
+                point = try await connections.attempting(.retryable, within: settings.keepaliveTimeout, at: endpoint) {
                     try await connections.catchUp($0, reading: key)
                 }
             } catch let error as ClientError where error.code == .unauthenticated {

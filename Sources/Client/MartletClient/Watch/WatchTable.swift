@@ -232,7 +232,7 @@ package struct WatchTable {
     package mutating func received(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) throws(ClientError) {
         streams[stream]?.isQuiet = false
         if response.canceled, !response.cancelReason.isEmpty, case let error = Self.verdict(response).error,
-            error.isPassing
+            error.isTransient
         {
             throw error
         }
@@ -262,8 +262,8 @@ package struct WatchTable {
         }
     }
 
-    private static func verdict(_ cancellation: Etcdserverpb_WatchResponse) -> Verdict {
-        Verdict(cancelReason: cancellation.cancelReason)
+    private static func verdict(_ cancellation: Etcdserverpb_WatchResponse) -> AttemptFailure {
+        AttemptFailure(cancelReason: cancellation.cancelReason)
     }
 
     private mutating func progressed(_ response: Etcdserverpb_WatchResponse, on stream: StreamID) {
@@ -311,7 +311,7 @@ package struct WatchTable {
         }
     }
 
-    private mutating func refused(_ id: WatchID, _ verdict: Verdict, on stream: StreamID) {
+    private mutating func refused(_ id: WatchID, _ verdict: AttemptFailure, on stream: StreamID) {
         guard let watch = watches[id], watch.stream == stream else { return }
         // etcd 3.5.1 reports a stale token as "permission denied".
         let isStale = verdict.remedy == .newToken || verdict.error.code == .permissionDenied && watch.joinedLate

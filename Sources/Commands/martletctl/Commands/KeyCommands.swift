@@ -69,7 +69,7 @@ struct Get: ClientCommand {
 
     func run(_ session: Session) async throws {
         let request: Etcdserverpb_RangeRequest = try request()
-        let kind: CallKind = request.serializable ? .local : .repeatable
+        let kind: CallKind = request.serializable ? .local : .retryable
         let response: Etcdserverpb_RangeResponse =
             stream ? try await streamed(request, kind, session) : try await session.call("KV/Range", request, as: kind)
         if countOnly, session.printer.format != .fields {

@@ -140,7 +140,7 @@ extension KubernetesCommands {
                             .unavailable, "no other pod has a leader; if none has data, restore or recover")
                     }
                 } else if try await !session.isRemoved(stored, from: pod) {
-                    return (stored.member, try volume.bootstrapToken().map(pod.foundingFlags) ?? [])
+                    return (stored.member, try volume.bootstrapToken().map(pod.bootstrapFlags) ?? [])
                 }
                 try await awaitEndOfShrink(pod)
                 try volume.setAside(stored)
@@ -171,7 +171,7 @@ extension KubernetesCommands {
             return try await retrying("to enter the cluster") {
                 if pod.ordinal == 0, objection == nil, (try? await Self.requireBlank(others: pod)) != nil {
                     Terminal.note("No pod has data. Founding a cluster.")
-                    return (nil, pod.foundingFlags(token: try volume.makeBootstrapToken()))
+                    return (nil, pod.bootstrapFlags(token: try volume.makeBootstrapToken()))
                 }
                 guard let client else { throw ClientError(.unavailable, "there are no data, and no other pods") }
                 switch pod.step(among: try await client.members()) {

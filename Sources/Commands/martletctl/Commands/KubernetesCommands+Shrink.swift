@@ -52,7 +52,7 @@ extension KubernetesCommands {
                     if !pod.surplus(among: members).isEmpty { try await Self.removeSurplus(of: pod, client) }
                 case .failure(let error):
                     let evidence = QuorumEvidence(await PodProbe.all(ordinals.map(pod.host), try session.settings))
-                    let isDown = evidence == .lost && error.isPassing
+                    let isDown = evidence == .lost && error.isTransient
                     var needed = size
                     if case .serving(let members) = evidence { needed = max(size, members) }
                     // Let a rollback proceed if the quorum is already lost, because it may be the step that ends the

@@ -81,7 +81,7 @@ extension Session {
         guard let client = try client(of: pod, doubters) else { return false }
         do {
             let list: Etcdserverpb_MemberListResponse = try await client.call(
-                "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .repeatable)
+                "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true }, as: .retryable)
             guard list.header.clusterID == stored.cluster else {
                 throw CommandFailure(
                     .failed,

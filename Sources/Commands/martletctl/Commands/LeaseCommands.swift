@@ -68,7 +68,7 @@ struct LeaseCommands: ParsableCommand {
                     $0.id = id
                     $0.keys = keys
                 },
-                as: .repeatable,
+                as: .retryable,
                 failure: .noConnection)
             try session.printer.show(
                 lease.header,
@@ -144,11 +144,11 @@ struct LeaseCommands: ParsableCommand {
                     client = client.withTimeout(min(session.limits.timeout, .seconds(lease.ttl) / 4))
                     try await Task.sleep(for: .seconds(lease.ttl) / 3)
                 } catch let error as ClientError {
-                    if error.isPassing, ContinuousClock.now < end { continue }
-                    guard !once, error.isPassing || error.code == .leaseNotFound else {
+                    if error.isTransient, ContinuousClock.now < end { continue }
+                    guard !once, error.isTransient || error.code == .leaseNotFound else {
                         throw CommandFailure(error, .noConnection)
                     }
-                    if error.isPassing { Terminal.note("\(error)") }
+                    if error.isTransient { Terminal.note("\(error)") }
                     if session.printer.format == .simple {
                         try session.printer.show(nil) { $0.print("lease \(id: id) expired or revoked.") }
                     }

@@ -97,7 +97,7 @@ struct Elect: ClientCommand {
 
 extension Session {
     fileprivate func read(_ key: ByteString) async throws -> Etcdserverpb_RangeResponse {
-        try await call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key.data }, as: .repeatable)
+        try await call("KV/Range", Etcdserverpb_RangeRequest.with { $0.key = key.data }, as: .retryable)
     }
 
     /// Prints the key of the lock or the leadership that is held, and then waits until the task is cancelled.

@@ -18,7 +18,7 @@ struct Defrag: ClientCommand {
     @Option(help: "Works on this stopped member's directory instead.", completion: .directory) var dataDir: String?
 
     func run(_ session: Session) async throws {
-        if let dataDir { return try DatabaseFile(inDirectory: dataDir, patience: .seconds(10)).defragment() }
+        if let dataDir { return try DatabaseFile(inDirectory: dataDir, lockTimeout: .seconds(10)).defragment() }
         var hasFailed: Bool = false
         for endpoint in try await session.endpoints(ofCluster: choice.cluster) {
             let start: ContinuousClock.Instant = .now
@@ -47,7 +47,7 @@ struct AlarmCommands: ParsableCommand {
 
         func run(_ session: Session) async throws {
             try operands.require(0...0, "alarm list command accepts no arguments")
-            try await show(session.call("Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .repeatable), session)
+            try await show(session.call("Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .retryable), session)
         }
     }
 
@@ -60,7 +60,7 @@ struct AlarmCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             try operands.require(0...0, "alarm disarm command accepts no arguments")
             let raised: Etcdserverpb_AlarmResponse = try await session.call(
-                "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .repeatable)
+                "Maintenance/Alarm", Etcdserverpb_AlarmRequest(), as: .retryable)
             var ended: Etcdserverpb_AlarmResponse = Etcdserverpb_AlarmResponse()
             for alarm in raised.alarms {
                 let request: Etcdserverpb_AlarmRequest = .with {
@@ -204,7 +204,7 @@ struct SnapshotCommands: ParsableCommand {
         @OptionGroup(visibility: .hidden) var globals: Globals
         @OptionGroup var options: StatusOptions
 
-        func run() throws { try options.run(writeOut: globals.writeOut, patience: .seconds(10)) }
+        func run() throws { try options.run(writeOut: globals.writeOut, lockTimeout: .seconds(10)) }
     }
 
     struct Restore: ParsableCommand {

@@ -22,7 +22,7 @@ struct MemberCommands: ParsableCommand {
             let isLocal: Bool = try isSerializable(consistency)
             let response: Etcdserverpb_MemberListResponse = try await session.call(
                 "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = !isLocal },
-                as: isLocal ? .local : .repeatable)
+                as: isLocal ? .local : .retryable)
             let table: Table = Table(
                 ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
                 response.members.map {

@@ -39,7 +39,7 @@ extension MemberCommands {
                 among: try await session.client.members())
             let learner: Bool = try staysLearner(in: plan)
             var settings: EtcdClient.Configuration = try session.settings
-            try await plan.checkRoom {
+            try await plan.checkLearnerCapacity {
                 await MemberFlags(at: plan.others.flatMap(\.clientURLs), settings).learnerLimit(
                     of: plan.others.map(\.id), given: maxLearners)
             }

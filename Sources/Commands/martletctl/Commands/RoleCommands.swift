@@ -58,7 +58,7 @@ struct RoleCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             try operands.require(0...0, "role list command requires no arguments")
             let list: Etcdserverpb_AuthRoleListResponse = try await session.call(
-                "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .repeatable)
+                "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .retryable)
             try session.printer.show(
                 list,
                 fields: { output in
@@ -153,7 +153,7 @@ struct RoleCommands: ParsableCommand {
 
     static func show(_ name: String, _ session: Session) async throws {
         let role: Etcdserverpb_AuthRoleGetResponse = try await session.call(
-            "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .repeatable)
+            "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .retryable)
         try session.printer.show(
             role,
             fields: { output in

@@ -94,7 +94,7 @@ struct Du: ClientCommand {
             // timeout.
             do {
                 scaledTimeout += .seconds(try await client.status().databaseBytes / Self.slowBytesPerSecond)
-            } catch let error as ClientError where error.isPassing {
+            } catch let error as ClientError where error.isTransient {
                 if endpoints.count == 1 { throw error }
                 continue
             } catch {

@@ -64,7 +64,7 @@ struct AuthCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             try operands.require(0...0, "auth status command does not accept any arguments")
             let status: Etcdserverpb_AuthStatusResponse = try await session.call(
-                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .repeatable)
+                "Auth/AuthStatus", Etcdserverpb_AuthStatusRequest(), as: .retryable)
             try session.printer.confirm(
                 status, nil, "Authentication Status: \(status.enabled)\nAuthRevision: \(status.authRevision)")
         }
@@ -135,7 +135,7 @@ struct UserCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             let name: String = try operands.only("user get command requires user name as its argument")
             let user: Etcdserverpb_AuthUserGetResponse = try await session.call(
-                "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = name }, as: .repeatable)
+                "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = name }, as: .retryable)
             guard detail else {
                 return try session.printer.confirm(
                     user, nil, "User: \(name)\nRoles:\(user.roles.map { " " + $0 }.joined())")
@@ -157,7 +157,7 @@ struct UserCommands: ParsableCommand {
         func run(_ session: Session) async throws {
             try operands.require(0...0, "user list command requires no arguments")
             let list: Etcdserverpb_AuthUserListResponse = try await session.call(
-                "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .repeatable)
+                "Auth/UserList", Etcdserverpb_AuthUserListRequest(), as: .retryable)
             try session.printer.show(list) { output in for user in list.users { output.print("\(user)") } }
         }
     }

@@ -2,11 +2,11 @@
 /// for. Their limits are in `ClientLimits`; `Member+Admission.swift` moves the requests through them.
 struct AdmissionQueues {
     var awaitingState: RequestsAwaitingState = RequestsAwaitingState()
-    var awaitingBudget: ChangesAwaitingWindow = ChangesAwaitingWindow()
+    var awaitingBudget: WritesAwaitingBudget = WritesAwaitingBudget()
     var awaitingTokens: RequestsAwaitingTokens = RequestsAwaitingTokens()
-    var writeBudget: ChangeWindow
+    var writeBudget: WriteBudget
 
-    init(_ configuration: MemberConfiguration) { writeBudget = ChangeWindow(size: configuration.changeWindowBytes) }
+    init(_ configuration: MemberConfiguration) { writeBudget = WriteBudget(size: configuration.writeBudgetBytes) }
 
     var count: Int { awaitingState.count + awaitingBudget.count + awaitingTokens.count }
 }

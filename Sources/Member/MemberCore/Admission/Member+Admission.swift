@@ -106,8 +106,8 @@ extension Member {
         let cost: Int
         switch request.body {
         case .put(let message), .deleteRange(let message), .txn(let message, .write), .leaseGrant(let message):
-            cost = ChangeWindow.cost(of: message.count)
-        case .leaseRevoke: cost = ChangeWindow.cost(of: 0)
+            cost = WriteBudget.cost(of: message.count)
+        case .leaseRevoke: cost = WriteBudget.cost(of: 0)
         default: return nil
         }
         // Even a small write waits behind its client's earlier ones: it may be a lease revocation that releases the
@@ -119,7 +119,7 @@ extension Member {
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
         let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
         admission.awaitingBudget.append(
-            ChangesAwaitingWindow.Change(request: request, sink: sink, since: context.now, deadline: deadline),
+            WritesAwaitingBudget.Change(request: request, sink: sink, since: context.now, deadline: deadline),
             cost: cost)
     }
 
@@ -157,7 +157,7 @@ extension Member {
         admission.writeBudget.expire(after: context.configuration.electionTimeout, at: context.now)
     }
 
-    private func noteWait(of change: ChangesAwaitingWindow.Change) {
+    private func noteWait(of change: WritesAwaitingBudget.Change) {
         context.metrics.changeWaits.observe((context.now - change.since).inSeconds)
     }
 

@@ -16,7 +16,7 @@ package struct CommitIndexCoalescer {
     /// The maximum delay of a commit index.
     package static let limit: Duration = .milliseconds(1)
     /// How long a peer gets every commit index at once after it has forwarded a client's request.
-    package static let eagerness: Duration = .milliseconds(100)
+    package static let eagerPeriod: Duration = .milliseconds(100)
 
     private var held: [Message] = []
     private var eagerPeers: [(id: MemberID, last: Instant)] = []
@@ -42,7 +42,7 @@ package struct CommitIndexCoalescer {
     /// Filters one iteration's outgoing messages: removes those to hold back, and adds the held ones that are due.
     package mutating func filter(_ messages: inout [Message], at now: Instant) {
         if messages.isEmpty && held.isEmpty { return }
-        eagerPeers.removeAll { now - $0.last >= Self.eagerness }
+        eagerPeers.removeAll { now - $0.last >= Self.eagerPeriod }
         var kept = 0
         for index in messages.indices {
             let type = messages[index].type

@@ -46,7 +46,7 @@ extension Member {
         case .program(let id, let isMartlet):
             context.peers.setProgram(of: id, isMartlet: isMartlet)
             context.chooseTokenForm()
-        case .effects(let id, let account): integrity.received(account, from: id, context)
+        case .applyChecksums(let id, let account): integrity.received(account, from: id, context)
         case .corruption(let report):
             integrity.handle(report, context)
             refuseClientsInQuarantine()

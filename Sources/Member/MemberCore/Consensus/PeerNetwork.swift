@@ -25,7 +25,7 @@ public struct PeerWork: Sendable {
     public var asksVersions = false
     public var promotions: [ForwardedPromotion] = []
     /// This member's apply checksums, for the others to compare; nil when they are unchanged.
-    public var effects: PeerChecksums?
+    public var applyChecksums: PeerChecksums?
     public var leaseRequests: [ForwardedLeaseRequest] = []
     /// The requests and responses with which members compare their data.
     public var corruption: [CorruptionWork] = []
@@ -34,7 +34,7 @@ public struct PeerWork: Sendable {
 
     public var isEmpty: Bool {
         changes.isEmpty && messages.isEmpty && snapshots.isEmpty && promotions.isEmpty && leaseRequests.isEmpty
-            && corruption.isEmpty && !asksVersions && effects == nil
+            && corruption.isEmpty && !asksVersions && applyChecksums == nil
     }
 }
 
@@ -100,7 +100,7 @@ public enum PeerReport: Sendable {
     /// A peer has answered a probe for the first time, or has switched between etcd and Martlet.
     case program(of: MemberID, isMartlet: Bool)
     /// A member's apply checksums have changed.
-    case effects(of: MemberID, PeerChecksums)
+    case applyChecksums(of: MemberID, PeerChecksums)
     case corruption(CorruptionReport)
     /// The leader's response to a forwarded promotion.
     case promoted(number: UInt64, EtcdError?)

@@ -49,9 +49,9 @@ struct IntegrityChecks {
         _ context: MemberContext, _ event: (inout DataIntegrity, inout IntegrityStep) -> Void
     ) {
         var step = IntegrityStep(
-            localID: context.localID, now: context.now, requestLimit: context.requestLimit,
+            localID: context.localID, now: context.now, requestDeadline: context.requestLimit,
             quarantine: context.quarantine)
-        step.reading = context.applier.store.longestReading
+        step.reading = context.applier.store.fullScanTimeout
         step.isLeader = context.node.isLeader
         step.hasLeader = context.hasLeader
         step.memberCount = context.applier.cluster.members.count
@@ -81,7 +81,7 @@ struct IntegrityChecks {
             state.confirmLeadership(with: id)
             context.node.readIndex(id)
         case .send(let work): context.outgoing.corruption.append(work)
-        case .sendChecksums(let account): context.outgoing.effects = account
+        case .sendChecksums(let account): context.outgoing.applyChecksums = account
         case .storeQuarantine(let quarantine):
             assert(context.quarantine != nil, "after a restart the member would serve no clients, unlike now")
             quarantine.store(in: context.applier.backend)
@@ -135,7 +135,7 @@ extension IntegrityChecks {
         if isNeeded { handle(context) { $0.update(&$1) } }
     }
 
-    mutating func compareWithPeers(_ context: MemberContext) { handle(context) { $0.suspectSelf($1) } }
+    mutating func compareWithPeers(_ context: MemberContext) { handle(context) { $0.scheduleSelfCheck($1) } }
 
     /// Handles the network's report about the members' data.
     mutating func handle(_ report: CorruptionReport, _ context: MemberContext) {
@@ -150,7 +150,7 @@ extension IntegrityChecks {
 
     /// Sends new checksums to the peers, and compares when either side has new ones.
     mutating func compareChecksums(_ context: MemberContext) {
-        let own = context.applier.backend.effects.finished
+        let own = context.applier.backend.applyChecksum.finished
         guard state.needsComparison(of: own, isQuarantined: context.quarantine != nil) else { return }
         handle(context) { $0.compareChecksums(own, &$1) }
     }

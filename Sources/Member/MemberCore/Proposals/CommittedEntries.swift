@@ -43,7 +43,7 @@ struct CommittedEntries {
 
     /// Sets a fresh read budget for the entries that this iteration applies.
     mutating func beginSlice(units: Int) {
-        budget = ReadBudget(units: units, window: ClientLimits.appliedWindow)
+        budget = ReadBudget(units: units, partSize: ClientLimits.applyPartBytes)
         budget.dividesWrites = true
         sliceUnits = units
         refilledUnits = 0

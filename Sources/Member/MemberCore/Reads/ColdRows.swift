@@ -11,7 +11,7 @@ package struct RowFetch: Sendable {
 
     fileprivate let version: StoredVersion
     fileprivate let reads: [[Revision]]
-    let scan: SurveyFetch?
+    let scan: ScanPrefetch?
 
     /// Reads the rows into memory, blocking on the disk. The caller must then post ``MemberEvent/rowsFetched``.
     package func perform() {
@@ -63,7 +63,7 @@ struct ColdRows {
     }
 
     /// Returns the fetch for all rows that are missing, or nil if another fetch is in flight or nothing needs one.
-    mutating func beginFetch(for queue: inout ReadQueue, and scan: SurveyFetch?, _ context: MemberContext)
+    mutating func beginFetch(for queue: inout ReadQueue, and scan: ScanPrefetch?, _ context: MemberContext)
         -> RowFetch?
     {
         if fetch != nil { return nil }

@@ -8,7 +8,7 @@ internal import Platform
 extension MemberContext {
     /// The time at which a read that begins now is abandoned even if its client still waits. It allows for a read that
     /// visits the whole store.
-    var latestEndOfRead: Instant { now + MemberLimits.longestRead + applier.store.longestReading }
+    var latestEndOfRead: Instant { now + MemberLimits.longestRead + applier.store.fullScanTimeout }
 }
 
 /// Answers ranges and read-only transactions. A read of many keys runs in slices, one per iteration, so that it delays
@@ -155,7 +155,7 @@ struct RangeReads {
     /// Returns the budget for one slice of a read.
     private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
         let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
-        return ReadBudget(units: units, window: partSize(of: read))
+        return ReadBudget(units: units, partSize: partSize(of: read))
     }
 
     private func partSize(of read: AwaitedRead) -> Int {
@@ -170,7 +170,7 @@ struct RangeReads {
     private mutating func answer(
         _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
-        var slice: ReadBudget = ReadBudget(units: sliceUnits, window: partSize(of: read))
+        var slice: ReadBudget = ReadBudget(units: sliceUnits, partSize: partSize(of: read))
         // A read with a staleness limit gets no plan, because the wait for a thread would count against that limit.
         guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
             // A cold store is read through fetches instead, except a replaced store, whose file no fetch reads.
@@ -325,7 +325,7 @@ struct RangeReads {
     }
 
     /// Returns a fetch of the rows that reads wait for, or nil if none is needed or another fetch is in flight.
-    mutating func takeFetch(with scan: SurveyFetch?, _ context: MemberContext) -> RowFetch? {
+    mutating func takeFetch(with scan: ScanPrefetch?, _ context: MemberContext) -> RowFetch? {
         queue.isEmpty && scan == nil ? nil : cold.beginFetch(for: &queue, and: scan, context)
     }
 

@@ -52,7 +52,7 @@ struct RevisionPins {
     mutating func notePart(of pin: RevisionPin?, for address: RequestToken, at now: Instant) {
         guard let pin else { return }
         entries[ObjectIdentifier(pin)]?.lastPart = now
-        if address.partSize == ClientRequest.unlimitedWindow { entries[ObjectIdentifier(pin)]?.revokedAt = now }
+        if address.partSize == ClientRequest.unlimitedPartSize { entries[ObjectIdentifier(pin)]?.revokedAt = now }
     }
 
     /// Whether any response needs history from before `revision`.
@@ -71,7 +71,7 @@ struct RevisionPins {
         for (key, entry) in entries {
             guard let pin = entry.pin, pin.revision < revision else { continue }
             let revokedAt: Instant = entry.revokedAt ?? now
-            if now - revokedAt >= MemberLimits.recallDuration,
+            if now - revokedAt >= MemberLimits.pinRevocationTimeout,
                 now - entry.lastPart >= idleTimeout
             {
                 entries[key] = nil

@@ -102,9 +102,9 @@ public struct ClientRequest: Sendable {
     /// The part size: how many bytes of the response the sink takes at a time. A response of more than twice this size
     /// comes in parts; see ``ResponseBatch/Response/next``. With 0, the response to a write is never split, and a read
     /// uses the `keptRange` of the client memory budget.
-    public var window: UInt32 = 0
+    public var partSize: UInt32 = 0
     /// The part size with which a sink requests the rest of a response without waiting for its client.
-    public static let unlimitedWindow: UInt32 = .max
+    public static let unlimitedPartSize: UInt32 = .max
     /// The maximum age of the state for a range or a read-only transaction; zero is linearizable. It takes precedence
     /// over the serializable flag. Other requests ignore it.
     public var maxStaleness: Duration?
@@ -190,11 +190,11 @@ public struct ResponseBatch: Sendable {
     public var watches: [FeedMessage] = []
     /// The revision up to which the member revokes the pins of responses in parts, or 0 for none. The sink should read
     /// the rest of those responses into memory, as far as it has capacity.
-    public var recalledRevision: Int64 = 0
+    public var revokedPinRevision: Int64 = 0
 
     public init() {}
 
-    public var isEmpty: Bool { responses.isEmpty && watches.isEmpty && recalledRevision == 0 }
+    public var isEmpty: Bool { responses.isEmpty && watches.isEmpty && revokedPinRevision == 0 }
 }
 
 /// The times at which a write passed the stages of its processing, on the clock of ``Instant``. Each time is the start

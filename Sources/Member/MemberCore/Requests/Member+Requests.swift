@@ -28,7 +28,7 @@ extension Member {
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
         var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
-        address.partSize = request.window
+        address.partSize = request.partSize
         let limit =
             request.body.isTimedByItsClient ? context.now + MemberLimits.membershipWait : context.requestLimit
         let deadline = request.deadline.map { min($0, limit) } ?? context.requestLimit
@@ -109,7 +109,7 @@ extension Member {
         case .defragment: try defragmentation.accept(address, context)
         case .hashKV(let bytes):
             if request.isFromPeer { context.applier.store.noteCheck(bytes) }
-            let limit: Instant = deadline + context.applier.store.longestReading
+            let limit: Instant = deadline + context.applier.store.fullScanTimeout
             let end: Instant = request.isFromPeer ? min(request.deadline ?? limit, limit) : readLimit(request)
             try integrity.acceptHash(bytes, for: address, of: request.caller, until: end, context)
         case .downgrade(let message):
@@ -295,7 +295,7 @@ extension Member {
     private func refuseIfOutcomeIsDamaged(_ kind: ProposalKind, _ message: [UInt8]) throws(EtcdError) {
         guard context.hasDamagedPage, kind == .txn || kind == .put else { return }
         let store: KeyValueStore = context.applier.store
-        do throws(StoreError) { try kind == .txn ? store.rehearseTxn(message) : store.rehearsePut(message) } catch {
+        do throws(StoreError) { try kind == .txn ? store.dryRunTxn(message) : store.dryRunPut(message) } catch {
             if error.isDamage { throw context.damagedPageError }
         }
     }
@@ -341,7 +341,7 @@ extension ClientRequest.Body {
     }
 
     /// Whether the request is a put, a deletion or a transaction with one. These may wait for the write budget
-    /// (``ChangeWindow``).
+    /// (``WriteBudget``).
     public var changesKeys: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write): true

@@ -12,7 +12,7 @@ package struct RequestToken: Sendable, Hashable {
     package var callID: UInt64
     /// The number of the client within its sink; see ``ClientRequest/client``.
     private var clientNumber: UInt32
-    /// The request's part size; see ``ClientRequest/window``. Equality and hashing ignore it.
+    /// The request's part size; see ``ClientRequest/partSize``. Equality and hashing ignore it.
     var partSize: UInt32 = 0
 
     package var client: ClientKey { ClientKey(sink: sink, client: clientNumber) }
@@ -122,10 +122,10 @@ package struct ResponseBuffer {
         batches[sink].watches.append(report)
     }
 
-    /// Asks a sink to release its pins up to `revision`; see ``ResponseBatch/recalledRevision``.
+    /// Asks a sink to release its pins up to `revision`; see ``ResponseBatch/revokedPinRevision``.
     mutating func revoke(through revision: Int64, at sink: SinkID) {
         ensureBatch(for: sink)
-        batches[sink].recalledRevision = max(batches[sink].recalledRevision, revision)
+        batches[sink].revokedPinRevision = max(batches[sink].revokedPinRevision, revision)
     }
 
     /// Attaches stage timings to the response that was last added for `sink`.

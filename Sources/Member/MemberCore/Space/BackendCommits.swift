@@ -63,7 +63,8 @@ struct BackendCommits {
     /// Tells the backend how much free space to keep in its file. On a full disk it keeps none.
     mutating func planFreeSpace(isDiskFull: Bool, _ context: MemberContext) {
         if isDiskFull { cycles = CompactionCycles(now: context.now) }
-        context.applier.backend.room = cycles.room(compacted: context.applier.store.compactRevision, at: context.now)
+        context.applier.backend.headroom = cycles.headroom(
+            compacted: context.applier.store.compactRevision, at: context.now)
     }
 
     /// Returns whether a checkpoint is due.
@@ -150,7 +151,7 @@ struct BackendCommits {
                 .warn, "a long read keeps pages of the backend from being reused",
                 [
                     "reader": reader.name, "versions-behind": "\(reader.versionsBehind)",
-                    "held-bytes": "\(reader.heldBytes)",
+                    "held-bytes": "\(reader.pinnedBytes)",
                 ])
         }
     }

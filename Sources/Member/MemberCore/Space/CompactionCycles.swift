@@ -26,7 +26,7 @@ package struct CompactionCycles {
     /// Returns the free bytes that the backend file should keep. The result is 0 once twice the usual cycle has passed
     /// without a compaction.
     /// - Parameter compacted: The revision of the store's last compaction.
-    package mutating func room(compacted: Int64, at now: Instant) -> Int {
+    package mutating func headroom(compacted: Int64, at now: Instant) -> Int {
         if let former = exchange(&revision, with: compacted), former != compacted {
             cycles = cycles.dropFirst() + [(written, now - began)]
             usual = (cycles.map(\.bytes).sorted()[1], cycles.map(\.length).sorted()[1])

@@ -18,7 +18,7 @@ struct QuotaReserve {
     /// its quota from resetting the writers' shares.
     private static let reserveExit: Int = 95
     /// The size of one slice of the ledger's scan, a few milliseconds of work; see
-    /// `KeyValueStore.surveyRows(limit:isFetched:)`.
+    /// `KeyValueStore.scanRows(limit:isFetched:)`.
     private static let scanSlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
 
@@ -157,23 +157,23 @@ struct QuotaReserve {
 
     /// Runs a slice of the scan that builds the ledger. The member calls this in each iteration.
     /// - Returns: The rows that another thread has to bring into memory for the next slice.
-    mutating func scan(_ context: MemberContext) -> SurveyFetch? {
+    mutating func scan(_ context: MemberContext) -> ScanPrefetch? {
         let store: KeyValueStore = context.applier.store
         beginLedger(of: store)
-        guard store.hasRowsToSurvey else { return nil }
-        do throws(StoreError) { try store.surveyRows(limit: Self.scanSlice, isFetched: rows == .fetched) } catch {
+        guard store.hasRowsToScan else { return nil }
+        do throws(StoreError) { try store.scanRows(limit: Self.scanSlice, isFetched: rows == .fetched) } catch {
             _ = context.clientError(error)
             store.ledger = nil
         }
         guard rows != .requested else { return nil }
-        let fetch: SurveyFetch? = store.rowsToFetch(limit: Self.scanSlice)
+        let fetch: ScanPrefetch? = store.rowsToFetch(limit: Self.scanSlice)
         rows = fetch == nil ? .unchecked : .missing
         return fetch
     }
 
     mutating func rowsFetched() { if rows == .requested { rows = .fetched } }
 
-    func hasWork(_ context: MemberContext) -> Bool { rows == .unchecked && context.applier.store.hasRowsToSurvey }
+    func hasWork(_ context: MemberContext) -> Bool { rows == .unchecked && context.applier.store.hasRowsToScan }
 
     /// Samples the revision once a second, updates the reserve's state, and compacts early if needed. The member calls
     /// this once a tick.
@@ -203,7 +203,7 @@ struct QuotaReserve {
             named = nil
         }
         guard store.ledger?.isComplete == true, named.map({ context.now >= $0.until }) ?? true else { return }
-        let filling: [UInt8]? = store.ledger?.filling.prefix
+        let filling: [UInt8]? = store.ledger?.fastestGrowingPrefix.prefix
         if named == nil || named?.prefix != filling { context.log(.warn, "the store is nearly full", fields(context)) }
         named = (filling, context.now + Self.logInterval)
     }
@@ -246,17 +246,17 @@ struct QuotaReserve {
 }
 
 extension MemberConfiguration {
-    /// Returns whether the store in a file of this length may be so full that ``survey(_:sizes:)`` scans it.
-    package func maySurvey(fileBytes: Int64) -> Bool {
+    /// Returns whether the store in a file of this length may be so full that ``scan(_:sizes:)`` scans it.
+    package func mayScan(fileBytes: Int64) -> Bool {
         reserveBytes > 0 && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
     }
 
     /// Builds the ledger of a nearly full store before the member starts, so that the member's first decision is as
     /// good as its later ones. This call blocks.
     /// - Parameter sizes: The sizes of the store's rows. Without them the rows are read again.
-    package func survey(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
+    package func scan(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
         QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
-        if let sizes { store.surveyRows(sizes) }
-        while store.hasRowsToSurvey { try store.surveyRows(limit: MemberLimits.readsPerIteration) }
+        if let sizes { store.scanRows(sizes) }
+        while store.hasRowsToScan { try store.scanRows(limit: MemberLimits.readsPerIteration) }
     }
 }

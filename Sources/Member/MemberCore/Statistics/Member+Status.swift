@@ -94,9 +94,9 @@ extension Member {
         metrics.isDiskFull = space.isDiskFull(at: context.now)
         addHealth(to: &metrics)
         metrics.readIndexesSlow = rounds.slowRounds
-        metrics.effects = backend.effects.finished
-        metrics.effectsAgreed = integrity.state.checksums.agreed
-        metrics.effectsComparisons = integrity.state.checksums.comparisons
+        metrics.applyChecksums = backend.applyChecksum.finished
+        metrics.applyChecksumsAgreed = integrity.state.checksums.agreed
+        metrics.applyChecksumComparisons = integrity.state.checksums.comparisons
         metrics.divergences = integrity.state.divergences
         metrics.revision = store.currentRevision
         metrics.compactRevision = store.compactRevision
@@ -123,7 +123,7 @@ extension Member {
         metrics.isDamaged = integrity.state.damage != nil
         assert(metrics.isLeader == context.node.isLeader, "the metrics show another role than raft's")
         assert(
-            metrics.effectsAgreed.allSatisfy { $0.through <= context.appliedIndex },
+            metrics.applyChecksumsAgreed.allSatisfy { $0.through <= context.appliedIndex },
             "members agree on entries that are not applied")
         assert(zip(metrics.members, metrics.members.dropFirst()).allSatisfy { $0.id < $1.id }, "members out of order")
         assert(

@@ -25,11 +25,11 @@ public struct MemberStatistics: Sendable {
     // MARK: Consensus
 
     /// The apply checksums of the last intervals of the log, which must be equal on every member.
-    public var effects: [ApplyChecksum.Window] = []
+    public var applyChecksums: [ApplyChecksum.Interval] = []
     /// The last entry up to which each other member was found to have the same checksums, ordered by ID.
-    public var effectsAgreed: [(member: MemberID, through: LogIndex)] = []
+    public var applyChecksumsAgreed: [(member: MemberID, through: LogIndex)] = []
     /// The number of times that apply checksums were compared with another member's.
-    public var effectsComparisons: UInt64 = 0
+    public var applyChecksumComparisons: UInt64 = 0
     /// Members whose state diverged from this one's, ordered by ID.
     public var divergences: [Divergence] = []
     /// The number of divergences found since the start.

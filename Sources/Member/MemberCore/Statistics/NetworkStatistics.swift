@@ -37,7 +37,7 @@ public struct NetworkStatistics: Sendable {
 
     /// The statistics of the database snapshots that were sent to one peer, or received from it.
     public struct Snapshots: Sendable {
-        public var underWay = 0
+        public var inFlight = 0
         public var succeeded: UInt64 = 0
         public var failed: UInt64 = 0
         /// The durations of the snapshot transfers that succeeded, in seconds.
@@ -45,15 +45,15 @@ public struct NetworkStatistics: Sendable {
 
         public init() {}
 
-        public var hasBegun: Bool { underWay > 0 || succeeded > 0 || failed > 0 }
+        public var hasBegun: Bool { inFlight > 0 || succeeded > 0 || failed > 0 }
 
-        public mutating func begin() { underWay += 1 }
+        public mutating func begin() { inFlight += 1 }
 
         /// Records the end of a snapshot transfer.
         /// - Parameter seconds: The transfer's duration, or nil if it failed.
         public mutating func end(after seconds: Double?) {
-            assert(underWay > 0, "a snapshot has ended that had not begun, or twice")
-            underWay -= 1
+            assert(inFlight > 0, "a snapshot has ended that had not begun, or twice")
+            inFlight -= 1
             guard let seconds else {
                 failed += 1
                 return

@@ -14,7 +14,7 @@ package struct ReserveStatistics: Sendable {
         /// Describes the prefix that is filling the store, or returns nil if there is no complete ledger.
         init?(filling ledger: SpaceLedger?) {
             guard let ledger, ledger.isComplete else { return nil }
-            let filling: (prefix: [UInt8]?, bytes: Int) = ledger.filling
+            let filling: (prefix: [UInt8]?, bytes: Int) = ledger.fastestGrowingPrefix
             name = filling.prefix.map(ReserveStatistics.text) ?? "(many prefixes)"
             bytes = filling.bytes
             key = filling.prefix ?? []

@@ -194,7 +194,7 @@ struct Candidacy: Sendable {
             }
             return true
         }
-        if await !attempt() { member.keepTrying(attempt) }
+        if await !attempt() { member.retryInBackground(attempt) }
     }
 
     /// Deletes the key if this call wrote it last, and if no other call can have been told that the key is first in the

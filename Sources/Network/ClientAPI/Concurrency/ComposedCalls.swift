@@ -161,10 +161,10 @@ final class ComposedCalls<Connection: CallConnection> {
                 }
                 return events
             },
-            keepTrying: { attempt in eventLoop.execute { bound.value.composed.keepTrying(attempt) } })
+            retryInBackground: { attempt in eventLoop.execute { bound.value.composed.retryInBackground(attempt) } })
     }
 
-    private func keepTrying(_ attempt: @escaping LocalMember.Attempt) {
+    private func retryInBackground(_ attempt: @escaping LocalMember.Attempt) {
         guard !service.isDraining else { return }
         lastCleanUp += 1
         let number = lastCleanUp

@@ -19,17 +19,17 @@ package struct LocalMember: Sendable {
     private let submitAuth: AuthCall
     private let openWatch: Watch
     /// Retries an attempt in the background, with backoff, until it returns true or the server stops.
-    let keepTrying: @Sendable (@escaping Attempt) -> Void
+    let retryInBackground: @Sendable (@escaping Attempt) -> Void
 
     package init(
         _ credentials: CallCredentials, call: @escaping Call, auth: @escaping AuthCall, watch: @escaping Watch,
-        keepTrying: @escaping @Sendable (@escaping Attempt) -> Void
+        retryInBackground: @escaping @Sendable (@escaping Attempt) -> Void
     ) {
         self.credentials = credentials
         submit = call
         submitAuth = auth
         openWatch = watch
-        self.keepTrying = keepTrying
+        self.retryInBackground = retryInBackground
     }
 
     /// Returns a copy for a call that may outlive its token. The token is checked once, now. Each later request has the

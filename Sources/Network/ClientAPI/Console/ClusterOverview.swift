@@ -28,7 +28,7 @@ struct ClusterOverview {
 
     static func make(
         for credentials: CallCredentials, of origin: CallOrigin, on service: CallService<ServerConnection>,
-        _ fetchPeerReports: Console.Survey?, end: @escaping (Result<JSON, EtcdError>) -> Void
+        _ fetchPeerReports: Console.PeerReportFetcher?, end: @escaping (Result<JSON, EtcdError>) -> Void
     ) {
         service.ask(.status, for: credentials, within: authorizationTimeout) { answer, _ in
             let refusal: EtcdError? = answer.error

@@ -6,7 +6,7 @@ internal import NIOHTTP1
 package struct Console: Sendable {
     /// A function that fetches the other members' reports. It calls its argument, on any thread, with the reports of
     /// the members that answered.
-    package typealias Survey = @Sendable (@escaping @Sendable ([MemberID: JSON]) -> Void) -> Void
+    package typealias PeerReportFetcher = @Sendable (@escaping @Sendable ([MemberID: JSON]) -> Void) -> Void
 
     private static let root: String = "/console/"
     private static let types: [Substring: String] = [
@@ -22,12 +22,12 @@ package struct Console: Sendable {
     ].joined(separator: "; ")
 
     private let files: [String: String]
-    let fetchPeerReports: Survey
+    let fetchPeerReports: PeerReportFetcher
 
     /// - Parameter files: the contents of the console's files, by their paths under `/console/`.
-    package init(files: [String: String], survey: @escaping Survey) {
+    package init(files: [String: String], collectReports: @escaping PeerReportFetcher) {
         self.files = files
-        self.fetchPeerReports = survey
+        self.fetchPeerReports = collectReports
     }
 
     /// Returns the response to a request for the console, or nil if the request is for another path.

@@ -74,7 +74,7 @@ package struct CallLimits: Sendable {
     /// The size in bytes above which watch responses are fragmented, for clients that allow fragments.
     package var fragmentBytes = 1_572_864 + 524_288
     /// How long a client may read nothing of a snapshot before the call fails.
-    package var snapshotPatience = TimeAmount.seconds(60)
+    package var snapshotStallTimeout = TimeAmount.seconds(60)
     /// The timeout of the requests that the HTTP endpoints make to the member.
     package var probeTimeout = TimeAmount.seconds(7)
 

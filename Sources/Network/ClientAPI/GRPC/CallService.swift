@@ -47,8 +47,8 @@ package final class CallService<Connection: CallConnection> {
         /// Whether the response may contain a whole range of keys.
         var isLong: Bool = false
         var isChange: Bool = false
-        /// The number of response bytes to take from the member at a time; see ``ClientRequest/window``. The value is 0
-        /// if the call does not count as a read.
+        /// The number of response bytes to take from the member at a time; see ``ClientRequest/partSize``. The value is
+        /// 0 if the call does not count as a read.
         var partSize: Int = 0
         /// The encoded request, kept for the slow-request log, the audit log and the activity counters.
         var message: [UInt8] = []
@@ -138,7 +138,7 @@ package final class CallService<Connection: CallConnection> {
     var metrics: CallCounters {
         var metrics = counters
         metrics.watches = .init(
-            streams: watches.streamCount, watchers: watches.watcherCount, behind: watches.unsyncedCount,
+            streams: watches.streamCount, watchers: watches.watcherCount, unsynced: watches.unsyncedCount,
             eventsSent: watches.eventsSent)
         return metrics
     }
@@ -149,7 +149,7 @@ package final class CallService<Connection: CallConnection> {
     }
 
     /// The number of requests that were submitted to the member and are not answered yet.
-    package var callsUnderWay: Int { pendingCalls.count }
+    package var callsInFlight: Int { pendingCalls.count }
 }
 
 // MARK: Calls
@@ -245,7 +245,7 @@ extension CallService {
                     deadline: call.deadline.map { Instant(nanoseconds: UInt64($0.uptimeNanoseconds)) },
                     requiresLeader: call.metadata?.requiresLeader ?? false, credentials: credentials.current,
                     maxStaleness: maxStaleness))
-            requests[requests.count - 1].window = UInt32(pending.partSize)
+            requests[requests.count - 1].partSize = UInt32(pending.partSize)
         } catch let failure {
             let error: EtcdError = firstError(failure, of: method, call.message, call.metadata)
             observe(method, of: origin, request: call.message, .failure(error))
@@ -283,7 +283,7 @@ extension CallService {
         if requests.isEmpty { return }
         let sink = responseSink
         // If only one call is pending on this loop, running the member here is faster than waking another thread.
-        let isAccepted = sink.attending { member.submit(requests, sink: sink, isIdle: pendingCalls.count == 1) }
+        let isAccepted = sink.withoutWakeups { member.submit(requests, sink: sink, isIdle: pendingCalls.count == 1) }
         if isAccepted { return processResponses() }
         for request in requests { fail(request.callID, with: refusal(.mailbox)) }
     }
@@ -292,7 +292,7 @@ extension CallService {
     /// - Returns: false if the member's mailbox is full.
     func submit(_ requests: [ClientRequest]) -> Bool {
         let sink = responseSink
-        guard sink.attending({ member.submit(requests, sink: sink, isIdle: false) }) else { return false }
+        guard sink.withoutWakeups({ member.submit(requests, sink: sink, isIdle: false) }) else { return false }
         // The member may have responded already. Process those responses later, after the caller has returned.
         eventLoop.assumeIsolated().execute { [weak self] in self?.processResponses() }
         return true
@@ -402,7 +402,7 @@ extension CallService {
             for response in batch.responses {
                 pass(response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now)
             }
-            if batch.recalledRevision > 0 { reads.revokePins(through: batch.recalledRevision) }
+            if batch.revokedPinRevision > 0 { reads.revokePins(through: batch.revokedPinRevision) }
             if batch.watches.isEmpty { continue }
             for case .leaderLost in batch.watches { endKeepAlivesThatRequireLeader() }
             watches.receive(batch.watches)
@@ -487,8 +487,9 @@ extension CallService {
         let key = CallKey(connection: call.connection.id, stream: call.stream)
         reads.count(reads: 1)
         snapshots[key] = SnapshotStream(
-            snapshot, to: call.stream, on: call.connection, eventLoop: eventLoop, patience: limits.snapshotPatience,
-            logger: logger, window: { [weak self] in self?.reads.partSize(on: call.connection) ?? 0 }
+            snapshot, to: call.stream, on: call.connection, eventLoop: eventLoop,
+            stallTimeout: limits.snapshotStallTimeout,
+            logger: logger, partSize: { [weak self] in self?.reads.partSize(on: call.connection) ?? 0 }
         ) { [weak self] event in
             guard let self else { return }
             switch event {

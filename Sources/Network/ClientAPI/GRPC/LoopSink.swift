@@ -12,7 +12,7 @@ package final class LoopSink: ResponseSink {
     private let mailbox = Mailbox<ResponseBatch>(limit: 0)
     private let eventLoop: any EventLoop
     private let receive: @Sendable () -> Void
-    /// Whether the event loop is inside ``attending(_:)``. Only that loop writes the flag.
+    /// Whether the event loop is inside ``withoutWakeups(_:)``. Only that loop writes the flag.
     private let isAttended = Atomic<Bool>(false)
 
     /// - Parameters:
@@ -31,7 +31,7 @@ package final class LoopSink: ResponseSink {
 
     /// Runs `body`, which calls the member, and must be called on `eventLoop`. Batches that are delivered on this
     /// thread meanwhile do not wake the loop, so the caller must drain them afterwards.
-    package func attending<R>(_ body: () -> R) -> R {
+    package func withoutWakeups<R>(_ body: () -> R) -> R {
         isAttended.store(true, ordering: .relaxed)
         defer { isAttended.store(false, ordering: .relaxed) }
         return body()

@@ -83,9 +83,9 @@ final class ReadCalls<Connection: CallConnection> {
         service.limits.memory.add(exchange(&uncounted, with: ReadCounts()))
     }
 
-    /// Returns how many bytes of a response to read at a time, given the free memory; see ``ClientRequest/window``.
+    /// Returns how many bytes of a response to read at a time, given the free memory; see ``ClientRequest/partSize``.
     func partSize(on connection: Connection, isLong: Bool = true) -> Int {
-        service.limits.memory.window(isLong: isLong, uncounted: uncounted, holding: connection.heldResponses)
+        service.limits.memory.partSize(isLong: isLong, uncounted: uncounted, holding: connection.heldResponses)
     }
 
     // MARK: Plans
@@ -102,7 +102,7 @@ final class ReadCalls<Connection: CallConnection> {
             limit = 2 * call.partSize
         case .part(let reader)?:
             request = self.request(callID, reader.call, plan.beginning, partSize: reader.partSize)
-            limit = 2 * max(min(reader.partSize, ClientLimits.largestWindow), plan.beginning.partBytes)
+            limit = 2 * max(min(reader.partSize, ClientLimits.largestPart), plan.beginning.partBytes)
         default: break
         }
         if plan.isBrief, let (message, next) = plan.read(limit: limit) {
@@ -124,7 +124,7 @@ final class ReadCalls<Connection: CallConnection> {
         var request: ClientRequest = ClientRequest(
             callID: callID, client: call.connection.client(of: call.stream), body: .rangePart(cursor),
             deadline: call.deadline.map { Instant(nanoseconds: $0.uptimeNanoseconds) })
-        request.window = UInt32(clamping: partSize)
+        request.partSize = UInt32(clamping: partSize)
         return request
     }
 
@@ -154,11 +154,11 @@ final class ReadCalls<Connection: CallConnection> {
     private func keep(_ order: Int, for reader: Reader) -> Bool {
         let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
         let others = orders[client] ?? 0
-        let share = memory.level.unaskedShare
+        let share = memory.level.uncreditedShare
         guard others + order <= share || orders.isEmpty else { return false }
         orders[client] = others + order
         reader.orderBytes = order
-        memory.add(Holdings(unasked: order))
+        memory.add(MemoryUsage(uncredited: order))
         return true
     }
 
@@ -233,7 +233,7 @@ final class ReadCalls<Connection: CallConnection> {
         let connection = reader.call.connection
         let stream = reader.call.stream
         if reader.hasReservedRest {
-            reader.partSize = Int(ClientRequest.unlimitedWindow)
+            reader.partSize = Int(ClientRequest.unlimitedPartSize)
         } else {
             reader.partSize = max(partSize(on: connection), ClientLimits.smallestPart)
             let bytes: Int = min(max(reader.partSize, cursor.partBytes), cursor.left ?? .max)
@@ -251,7 +251,8 @@ final class ReadCalls<Connection: CallConnection> {
     // MARK: Revoking pins
 
     /// Makes the readers that pin `revision` or an older one read the rest of their responses into memory, as far as
-    /// the budget allows, so that the member can drop that history. See ``ResponseBatch/recalledRevision``. O(readers).
+    /// the budget allows, so that the member can drop that history. See ``ResponseBatch/revokedPinRevision``.
+    /// O(readers).
     func revokePins(through revision: Int64) {
         for reader in readers.values where reader.cursor?.pin.map({ $0.revision <= revision }) ?? false {
             reader.isPinRevoked = true
@@ -302,7 +303,7 @@ final class ReadCalls<Connection: CallConnection> {
         if reader.orderBytes > 0 {
             let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
             orders[client] = orders[client].flatMap { $0 > reader.orderBytes ? $0 - reader.orderBytes : nil }
-            memory.add(Holdings(unasked: -reader.orderBytes))
+            memory.add(MemoryUsage(uncredited: -reader.orderBytes))
         }
         service.counters.finish(reader.call.method, code, bytes: reader.sentBytes, after: reader.time)
     }

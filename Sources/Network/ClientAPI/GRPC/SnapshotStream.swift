@@ -40,20 +40,20 @@ package final class SnapshotStream<Connection: CallConnection> {
         case ended(GRPCCode)
     }
 
-    /// - Parameter patience: how long the client may read nothing before the call fails. The timeout is needed because
-    ///   the backend cannot reuse freed pages while the copy exists, so its file grows.
+    /// - Parameter stallTimeout: how long the client may read nothing before the call fails. The timeout is needed
+    ///   because the backend cannot reuse freed pages while the copy exists, so its file grows.
     package init(
         _ snapshot: BackendSnapshot, to stream: StreamID, on connection: Connection, eventLoop: any EventLoop,
-        patience: TimeAmount, logger: Logger, window: @escaping () -> Int, report: @escaping (Event) -> Void
+        stallTimeout: TimeAmount, logger: Logger, partSize: @escaping () -> Int, report: @escaping (Event) -> Void
     ) {
         source = SnapshotSource(snapshot)
         self.connection = connection
         self.stream = stream
         self.eventLoop = eventLoop
         self.logger = logger
-        self.partSize = window
+        self.partSize = partSize
         self.report = report
-        self.stallTimeout = patience
+        self.stallTimeout = stallTimeout
         start = .now()
         lastSent = start
         logger.info(

@@ -273,13 +273,15 @@ final class WatchStreams<Connection: CallConnection> {
         if hub.hasWork { scheduleWork(in: failures.isEmpty ? .zero : Self.pauseAfterFailures) }
     }
 
-    private func adjustPartSize() { hub.setWindow(max(limits.memory.window(), 2 * ClientLimits.smallestPart)) }
+    private func adjustPartSize() {
+        hub.setUnsentByteLimit(max(limits.memory.partSize(), 2 * ClientLimits.smallestPart))
+    }
 
     private func send(_ output: WatchOutput, on stream: Stream) {
         guard let call = stream.call, let connection = stream.connection else { return }
         for message in output.messages {
-            if output.left > 0, message == output.messages.last {
-                connection.send(call.stream, piece: output.bytes[message], left: output.left)
+            if output.remainingBytes > 0, message == output.messages.last {
+                connection.send(call.stream, piece: output.bytes[message], left: output.remainingBytes)
                 stream.pieceBytes += message.count
             } else {
                 connection.send(call.stream, message: output.bytes[message])

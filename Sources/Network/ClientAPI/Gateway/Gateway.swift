@@ -30,8 +30,8 @@ final class Gateway: CallConnection {
     /// Each call counts as a separate client, because an HTTP/1.1 connection has only one call at a time.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
     /// Charges a call to the pool for bytes without credit, because JSON requests never wait for flow-control credit.
-    func beginWork(requestBytes: Int) { memory.add(Holdings(unasked: requestBytes + ClientLimits.callBytes)) }
-    func endWork(requestBytes: Int) { memory.add(Holdings(unasked: -requestBytes - ClientLimits.callBytes)) }
+    func beginWork(requestBytes: Int) { memory.add(MemoryUsage(uncredited: requestBytes + ClientLimits.callBytes)) }
+    func endWork(requestBytes: Int) { memory.add(MemoryUsage(uncredited: -requestBytes - ClientLimits.callBytes)) }
     var remoteAddress: SocketAddress? { nil }
     func remoteAddress(of stream: StreamID) -> SocketAddress? { calls[stream]?.remoteAddress }
     let eventLoop: any EventLoop

@@ -81,7 +81,7 @@ final class GatewayCall {
     private var account: ClientAccount {
         didSet { gateway.memory.add(account.held - exchange(&counted, with: account.held)) }
     }
-    private var counted: Holdings = Holdings()
+    private var counted: MemoryUsage = MemoryUsage()
     /// The bytes that the call holds in memory: the JSON of its request, and the messages of its response.
     private var held: (input: Int, output: Int) = (0, 0) {
         didSet { count(moved: held.output == 0 ? max(0, held.input - oldValue.input) : 0) }

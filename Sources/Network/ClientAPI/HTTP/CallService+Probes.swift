@@ -13,7 +13,7 @@ extension CallService: MemberProbe {
             callID: callID, body: .probe(linearizable: linearizable),
             deadline: Instant(nanoseconds: (NIODeadline.now() + limits.probeTimeout).uptimeNanoseconds))
         let sink = responseSink
-        if sink.attending({ member.submit([request], sink: sink, isIdle: false) }) {
+        if sink.withoutWakeups({ member.submit([request], sink: sink, isIdle: false) }) {
             processResponses()
         } else {
             fail(callID, with: refusal(.mailbox))
@@ -27,7 +27,7 @@ extension CallService: MemberProbe {
         let timeout = eventLoop.scheduleTask(in: limits.probeTimeout) { promise.succeed(nil) }
         let bound = NIOLoopBound((promise: promise, timeout: timeout), eventLoop: eventLoop)
         let eventLoop = self.eventLoop
-        let isSubmitted = responseSink.attending {
+        let isSubmitted = responseSink.withoutWakeups {
             member.withStatistics { statistics in
                 eventLoop.execute {
                     bound.value.timeout.cancel()

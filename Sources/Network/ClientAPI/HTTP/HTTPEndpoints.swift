@@ -26,7 +26,7 @@ package struct HTTPEndpoints: Sendable {
     private let processStatistics: @Sendable () -> ProcessStatistics
     private let threads: (@Sendable () -> [ThreadUsage])?
     private let tlsFiles: TLSFileReports
-    private let fetchPeerReports: Console.Survey
+    private let fetchPeerReports: Console.PeerReportFetcher
     private let logger: Logger
 
     /// - Parameters:
@@ -36,9 +36,9 @@ package struct HTTPEndpoints: Sendable {
         scope: Scope, hasGateway: Bool = false, console: Console? = nil, serverVersion: String, record: HealthRecord,
         processStatistics: @escaping @Sendable () -> ProcessStatistics,
         threads: (@Sendable () -> [ThreadUsage])? = nil, tlsFiles: TLSFileReports = TLSFileReports(),
-        survey: Console.Survey? = nil, logger: Logger
+        collectReports: Console.PeerReportFetcher? = nil, logger: Logger
     ) {
-        self.fetchPeerReports = survey ?? { $0([:]) }
+        self.fetchPeerReports = collectReports ?? { $0([:]) }
         self.tlsFiles = tlsFiles
         self.threads = threads
         self.scope = scope

@@ -23,7 +23,7 @@ struct HealthChecks {
 
     let probe: any MemberProbe
     let tlsFiles: TLSFileReports
-    let fetchPeerReports: Console.Survey
+    let fetchPeerReports: Console.PeerReportFetcher
 
     /// The checks that each of the two paths runs.
     static let kinds: [(path: String, checks: [Check])] = [

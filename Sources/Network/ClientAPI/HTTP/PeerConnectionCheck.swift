@@ -14,7 +14,7 @@ struct PeerConnectionCheck: Sendable {
     private static let interval: TimeAmount = .seconds(1)
 
     let loop: any EventLoop
-    let fetchPeerReports: Console.Survey
+    let fetchPeerReports: Console.PeerReportFetcher
 
     /// Runs the check. The future holds the reason for a failure, or nil if the check passed.
     func run(_ statistics: EventLoopFuture<MemberStatistics?>) -> EventLoopFuture<String?> {

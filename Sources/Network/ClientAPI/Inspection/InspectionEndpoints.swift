@@ -19,7 +19,7 @@ struct InspectionEndpoints {
     /// Returns the sum of the activity counters of all event loops.
     let activity: () -> EventLoopFuture<Activity>
     /// Fetches the other members' reports for the console. It is nil if the console is off.
-    let fetchPeerReports: Console.Survey?
+    let fetchPeerReports: Console.PeerReportFetcher?
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
         request.path == KeyUsage.path || request.path == Activity.path || hasConsole && isOnlyForConsole(request)

@@ -46,7 +46,7 @@ package struct CallCounters: Sendable {
         package var streams = 0
         package var watchers = 0
         /// Watchers that have not been sent all past events of their keys.
-        package var behind = 0
+        package var unsynced = 0
         /// The number of events sent to watchers since the server started.
         package var eventsSent: UInt64 = 0
     }
@@ -129,7 +129,7 @@ package struct CallCounters: Sendable {
         refusals.merge(other.refusals, uniquingKeysWith: +)
         watches.streams += other.watches.streams
         watches.watchers += other.watches.watchers
-        watches.behind += other.watches.behind
+        watches.unsynced += other.watches.unsynced
         watches.eventsSent += other.watches.eventsSent
         for (text, unary, streams) in other.versions {
             let index = version(text)

@@ -8,15 +8,15 @@ extension MetricsPage {
     func addIntegrity(to out: inout MetricsText) {
         out.gauge(
             "martlet_effects_index", "Last log index covered by a complete apply checksum; 0 for none.",
-            Double(member.effects.last?.index.rawValue ?? 0))
-        for (peer, index) in member.effectsAgreed {
+            Double(member.applyChecksums.last?.index.rawValue ?? 0))
+        for (peer, index) in member.applyChecksumsAgreed {
             out.gauge(
                 "martlet_effects_agreed_index", "Last log index up to which another member's apply checksums agree.",
                 Double(index.rawValue), [("remote", "\(peer)")])
         }
         out.counter(
             "martlet_effects_comparisons_total", "Comparisons of apply checksums with other members.",
-            member.effectsComparisons)
+            member.applyChecksumComparisons)
         out.counter(
             "martlet_divergences_found_total", "State divergences found between this member and others.",
             member.divergencesFound)

@@ -86,7 +86,7 @@ extension MetricsPage {
         for direction in used {
             out.gauge(
                 "etcd_network_snapshot_\(way)_inflights_total", "Database snapshots in progress.",
-                Double(direction.snapshots.underWay), direction.labels)
+                Double(direction.snapshots.inFlight), direction.labels)
         }
         for direction in used {
             out.counter(

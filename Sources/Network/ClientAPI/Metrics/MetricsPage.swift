@@ -160,7 +160,7 @@ package struct MetricsPage: Sendable {
         out.gauge("etcd_debugging_mvcc_watcher_total", "Open watches.", Double(calls.watches.watchers))
         out.gauge(
             "etcd_debugging_mvcc_slow_watcher_total", "Watchers that have not received all past events.",
-            Double(calls.watches.behind))
+            Double(calls.watches.unsynced))
     }
 
     private func addLeases(to out: inout MetricsText) {

@@ -22,7 +22,7 @@ public struct ClientConfiguration: Sendable {
 
     public var connectTimeout = TimeAmount.seconds(5)
     /// Whether `HTTPS_PROXY` applies.
-    package var takesProxy: Bool = true
+    package var usesProxy: Bool = true
     /// The time without received data after which the client pings, or nil for no pings. etcd's servers allow one ping
     /// in 5 s, and only while a call is open, so this client pings only while a call is open.
     public var keepaliveInterval: TimeAmount?

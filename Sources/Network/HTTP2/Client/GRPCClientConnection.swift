@@ -28,7 +28,7 @@ public final class GRPCClientConnection: Sendable {
         let authority = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         let loop: any EventLoop = group.next()
         let channel: EventLoopFuture<any Channel> = bootstrap(loop, configuration)
-            .dial(host, port: port, on: loop, for: configuration.takesProxy ? .grpc : nil) {
+            .dial(host, port: port, on: loop, for: configuration.usesProxy ? .grpc : nil) {
                 prepare($0, configuration)
             }
         return open(channel, authority, configuration)

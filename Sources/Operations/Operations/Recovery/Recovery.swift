@@ -15,7 +15,7 @@ internal import RaftCore
 /// under other names.
 package struct Recovery {
     package struct Outcome {
-        package let founded: Restore.Founded
+        package let newCluster: Restore.NewCluster
         /// The survivor's last revision, before any revision bump.
         package let revision: Int64
         /// The directories to which the survivor's original files were moved.
@@ -59,7 +59,7 @@ package struct Recovery {
         let beside: String? = survivor.walDirectory.map { $0 + Self.stagingMark }
         for case let path? in staged + [beside] where try disk.exists(path) { try disk.removeTree(path) }
         var revision: Int64 = 0
-        let founded: Restore.Founded = try restore.build(from: survivor.database.path) { database in
+        let newCluster: Restore.NewCluster = try restore.build(from: survivor.database.path) { database in
             try survivor.copyDatabase(to: database, progress: progress)
             revision = try applyEntries(to: database)
             return cluster
@@ -99,7 +99,7 @@ package struct Recovery {
         try move("\(mark)/member", to: member)
         try disk.removeTree(mark)
         try disk.syncDirectory(survivor.directory)
-        return Outcome(founded: founded, revision: revision, copies: copies)
+        return Outcome(newCluster: newCluster, revision: revision, copies: copies)
     }
 
     /// Moves the WAL files in `log` to `copy`, and those in `staged` to `log`. The new WAL is a single file, so it
@@ -120,7 +120,7 @@ package struct Recovery {
     /// Entries after the WAL's commit index are included, because the commit index is written late.
     /// - Returns: the revision after the last entry.
     private func applyEntries(to path: String) throws -> Int64 {
-        let file: BackendFile = try DatabaseFile(path, patience: .zero).openBackend(writing: true)
+        let file: BackendFile = try DatabaseFile(path, lockTimeout: .zero).openBackend(writing: true)
         defer { try? file.close() }
         try file.createBuckets()
         let backend: BufferedBackend = try BufferedBackend(try file.read())

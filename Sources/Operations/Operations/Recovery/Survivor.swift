@@ -44,7 +44,7 @@ package final class Survivor {
     /// The open, locked backend file, or nil after `release`.
     private var file: BackendFile?
 
-    package init(_ directory: String, walDirectory: String?, patience: Duration) throws {
+    package init(_ directory: String, walDirectory: String?, lockTimeout: Duration) throws {
         let disk: LinuxDisk = LinuxDisk()
         let mark: String = "\(directory)/\(MemberConfiguration.unfinishedRestore)"
         guard try !disk.exists(mark) else {
@@ -57,7 +57,7 @@ package final class Survivor {
         let logDirectory: String = walDirectory.map(disk.absolutePath) ?? usual
         self.directory = directory
         self.walDirectory = logDirectory == usual ? nil : logDirectory
-        database = DatabaseFile(inDirectory: directory, patience: patience)
+        database = DatabaseFile(inDirectory: directory, lockTimeout: lockTimeout)
         // Nothing is written, but only a writer's lock keeps a second recovery out. A read-only copy is opened for
         // reading, so that it can still be compared with other survivors.
         let file: BackendFile = try database.openBackend(writing: (try? disk.open(database.path, .readWrite)) != nil)

@@ -37,18 +37,18 @@ struct ClusterEntry {
 
     /// Completes the settings of a member that is about to start for the first time.
     func prepare(_ settings: inout MemberConfiguration) async throws {
-        settings.initialCluster = try configuration.founders
+        settings.initialCluster = try configuration.initialMembers
         if !configuration.discovery.domain.isEmpty { try await findByServiceRecords(&settings) }
         if !configuration.discovery.endpoints.isEmpty {
             // Until the other members are discovered, the cluster contains only this member.
             settings.initialCluster = settings.peerURLs.sorted().map {
-                FoundingMember(name: settings.name, peerURL: $0)
+                InitialMember(name: settings.name, peerURL: $0)
             }
             settings.initialClusterToken = configuration.discovery.token
         }
         // Fail early if the configured proxy is of a kind through which no peer could be reached.
         for url in otherURLs(settings).compactMap({ try? ServerURL($0) }) where url.isSecure && !url.isUnixSocket {
-            _ = try ForwardProxy.ofProcess?.carries(.https, to: url.host, port: url.port)
+            _ = try ForwardProxy.fromEnvironment?.carries(.https, to: url.host, port: url.port)
         }
         if configuration.initialClusterState == "existing" {
             try await join(&settings)
@@ -94,7 +94,7 @@ struct ClusterEntry {
             eventLoop: eventLoop, timeout: Self.bootstrapTimeout, tls: tls, source: try configuration.peerSource)
         guard let cluster = await directory.cluster(at: otherURLs(settings)) else { return }
         // Comparing only URLs is not enough: they may belong to a member of another cluster that this one replaces.
-        let id = try settings.foundingID()
+        let id = try settings.initialMemberID()
         if let member = cluster.members.first(where: { $0.id == id }), !member.clientURLs.isEmpty {
             throw ValueError("member \(id) has already been bootstrapped")
         }
@@ -124,7 +124,7 @@ struct ClusterEntry {
         for pair in pairs {
             logger.info("got bootstrap from DNS for etcd-server", metadata: ["node": "\(pair)"])
         }
-        settings.initialCluster = pairs.map { FoundingMember(name: $0.name, peerURL: $0.url.description) }
+        settings.initialCluster = pairs.map { InitialMember(name: $0.name, peerURL: $0.url.description) }
     }
 
     private func findByToken(_ settings: inout MemberConfiguration) async throws {
@@ -146,7 +146,7 @@ struct ClusterEntry {
         } catch {
             throw ValueError("failed to join discovery cluster (\(error))")
         }
-        settings.initialCluster = pairs.map { FoundingMember(name: $0.name, peerURL: $0.url.description) }
+        settings.initialCluster = pairs.map { InitialMember(name: $0.name, peerURL: $0.url.description) }
         logger.info(
             "discovery joined cluster successfully",
             metadata: ["cluster": .array(pairs.map { .string($0.description) })])

@@ -42,8 +42,8 @@ import Testing
     @Test(arguments: routes, Way.allCases) func keepsEveryKey(route: [Release], way: Way) async throws {
         let programs = route.compactMap(\.program)
         guard programs.count == route.count, let martlet = Release.martlet.program else { return }
-        let founders = Array(repeating: programs[0], count: way == .directory ? 3 : 1)
-        try await ClusterUnderTest.with(founders, arguments: Self.arguments) { cluster in
+        let initialMembers = Array(repeating: programs[0], count: way == .directory ? 3 : 1)
+        try await ClusterUnderTest.with(initialMembers, arguments: Self.arguments) { cluster in
             var move = Move(cluster: cluster, tool: martlet.path + "ctl", way: way, arguments: Self.arguments)
             var version = route[0].minor
             try await move.awaitVersion(version)

@@ -14,7 +14,7 @@ import SwiftProtobuf
 import Testing
 
 /// Members that tell each other what entries did, in virtual time.
-@Suite("Exchange of the hash over effects") struct EffectsExchangeTests {
+@Suite("Exchange of the hash over effects") struct ApplyChecksumExchangeTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     private func started(_ count: Int = 3, seed: UInt64 = 1, keepsLog: Bool = true) throws -> SimulatedCluster {
@@ -91,9 +91,9 @@ import Testing
         }
         try cluster.step()
         let metrics = try #require(cluster[leader].statistics)
-        #expect(metrics.effectsComparisons >= 2 && metrics.divergencesFound == 1)
+        #expect(metrics.applyChecksumComparisons >= 2 && metrics.divergencesFound == 1)
         let third = try #require((0..<3).first { $0 != leader && $0 != odd })
-        #expect(metrics.effectsAgreed.first { $0.member == cluster.id(third) }?.through == LogIndex(2000))
+        #expect(metrics.applyChecksumsAgreed.first { $0.member == cluster.id(third) }?.through == LogIndex(2000))
     }
 
     @Test("Of two members that differ nobody knows which one is right")
@@ -135,7 +135,7 @@ import Testing
             cluster[i].askForStatistics()
         }
         try cluster.step()
-        #expect(cluster[odd].statistics?.effectsAgreed.count == 2)
+        #expect(cluster[odd].statistics?.applyChecksumsAgreed.count == 2)
     }
 
     @Test(
@@ -149,7 +149,7 @@ import Testing
             #expect(cluster[i].core.divergences.isEmpty, "seed \(seed), round \(round), member \(i)")
             cluster[i].askForStatistics()
             cluster[i].iterate()
-            compared += try #require(cluster[i].statistics).effectsComparisons
+            compared += try #require(cluster[i].statistics).applyChecksumComparisons
         }
         for round in 0..<(Self.isSoak ? 40 : 12) {
             let victim = Int.random(in: 0..<3, using: &random)

@@ -5,7 +5,7 @@ import Synchronization
 import Testing
 
 /// Which histories count as one cluster's, and so expire, in the model of `SharedStoreTests`.
-@Suite struct VerdictTests {
+@Suite struct LineageCheckTests {
     private let world: BackupWorld
     /// The first backup, which has sent revisions up to 7.
     private let host: BackupWorld.Host
@@ -91,7 +91,7 @@ import Testing
         let moved = try world.boot()
         try outlastKeep(moved)
         #expect(throws: RestoreRefusal.self) { try world.restore(.newest) }
-        #expect(try world.review(by: moved)?.rivals.map(\.name) == [name] && histories == 3)
+        #expect(try world.review(by: moved)?.conflicts.map(\.name) == [name] && histories == 3)
     }
 
     @Test func aTwinThatRanBesideTheOriginalNeverReplacesIt() throws {
@@ -200,7 +200,7 @@ import Testing
         let (writer, copier) = try #require(other.process)
         try copier.sendContinuation(writer.recentLines())
         try world.write(1, with: host)
-        #expect(try world.review(by: host)?.rivals.isEmpty == true)
+        #expect(try world.review(by: host)?.conflicts.isEmpty == true)
     }
 
     @Test func aRunningWriterExpiresItsOwnHistories() throws {

@@ -1,9 +1,9 @@
 internal import Base
 internal import Platform
 
-/// The queue of writes that wait for the write budget (``ChangeWindow``). It shares the bytes fairly among clients
+/// The queue of writes that wait for the write budget (``WriteBudget``). It shares the bytes fairly among clients
 /// (self-clocked fair queueing, Golestani 1994), and keeps the writes of each client in order.
-struct ChangesAwaitingWindow {
+struct WritesAwaitingBudget {
     struct Change {
         var request: ClientRequest
         var sink: SinkID

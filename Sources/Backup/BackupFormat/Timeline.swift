@@ -3,7 +3,7 @@ internal import Base
 /// A timeline, as in PostgreSQL: the files of one history that follow each other without a gap. A history has several
 /// timelines if change files are missing, or if a cloned or reverted host has forked it. Formats 1 and 2 have no chain
 /// checksum, so their files count as one timeline, which may have gaps.
-package struct BackupLine: Sendable {
+package struct Timeline: Sendable {
     /// The start time of the timeline's history, which identifies that history.
     package let start: Int64
     package let location: BackupLocation
@@ -43,7 +43,7 @@ package struct BackupLine: Sendable {
 
     /// Groups paths into timelines without opening a file. Small change files that end within a merged file are assumed
     /// to be that file's inputs, and are never taken for a fork.
-    package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [BackupLine] {
+    package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [Timeline] {
         all(paths, at: location) { _, _ in true }
     }
 
@@ -52,8 +52,8 @@ package struct BackupLine: Sendable {
     ///   does not, the change file belongs to a fork.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
-        presuming isPart: (BackupLine, BackupName) throws -> Bool
-    ) rethrows -> [BackupLine] {
+        presuming isPart: (Timeline, BackupName) throws -> Bool
+    ) rethrows -> [Timeline] {
         var histories: [Int64: [BackupName: [String]]] = [:]
         var beats: [Heartbeat] = []
         for path in paths {
@@ -64,10 +64,10 @@ package struct BackupLine: Sendable {
             }
         }
         beats.sort { $0.time < $1.time }
-        var lines: [BackupLine] = []
+        var lines: [Timeline] = []
         for (start, found) in histories {
             let files: [BackupName] = Array(found.keys)
-            func line(_ parts: Parts) -> BackupLine { BackupLine(start, parts, found, at: location) }
+            func line(_ parts: Parts) -> Timeline { Timeline(start, parts, found, at: location) }
             lines += try LinkedFiles(files).timelines { try isPart(line(Parts(chain: [$1])), $0) }.map(line)
             let older: [BackupName] = files.filter { $0.link == nil }
             if !older.isEmpty { lines.append(line(unlinked(older))) }
@@ -111,8 +111,8 @@ package struct BackupLine: Sendable {
     }
 
     /// Gives each timeline of a forked history a unique name, derived from its first file that no other timeline has.
-    private static func named(_ lines: [BackupLine]) -> [BackupLine] {
-        var result: [BackupLine] = lines
+    private static func named(_ lines: [Timeline]) -> [Timeline] {
+        var result: [Timeline] = lines
         for (start, indices) in Dictionary(grouping: lines.indices, by: { lines[$0].start }) {
             for index in indices { result[index].name = BackupName.history(start) }
             let bearing: [Int] = indices.filter { !lines[$0].snapshots.isEmpty }
@@ -136,7 +136,7 @@ package struct BackupLine: Sendable {
     /// Whether a heartbeat belongs to this timeline: its chain checksum is the one after one of the timeline's files.
     package func has(_ beat: Heartbeat) -> Bool { chain.contains { $0.link?.after == beat.position.chain } }
 
-    package func isSame(as other: BackupLine) -> Bool { start == other.start && chain == other.chain }
+    package func isSame(as other: Timeline) -> Bool { start == other.start && chain == other.chain }
 
     /// Whether `--history` with this value selects the timeline.
     package func answers(to text: String) -> Bool {
@@ -147,8 +147,8 @@ package struct BackupLine: Sendable {
     }
 
     /// Joins timelines between which only mark or clock-step files are lost, so that their keys still restore.
-    static func joining(_ lines: [BackupLine]) throws -> [BackupLine] {
-        var joined: [BackupLine] = []
+    static func joining(_ lines: [Timeline]) throws -> [Timeline] {
+        var joined: [Timeline] = []
         for var line in lines {
             for (index, old) in joined.enumerated() where old.start == line.start && old.isLinked {
                 guard let first = line.chain.first, first.revisionBefore == old.lastRevision,
@@ -162,7 +162,7 @@ package struct BackupLine: Sendable {
                     end.users <= next.position.users || !next.position.users.isKnown
                 else { continue }
                 let others = old.snapshots + old.superseded + line.snapshots + line.superseded
-                line = BackupLine(
+                line = Timeline(
                     old.start, Parts(chain: old.chain + line.chain, others: others), old.paths, at: old.location)
                 line.heartbeats = old.heartbeats
                 line.afterLostMarks = old.afterLostMarks + [first]

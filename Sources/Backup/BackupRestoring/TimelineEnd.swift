@@ -2,7 +2,7 @@ package import MartletBackupFormat
 
 /// A timeline up to a recovery target. Restores and expiry compare these values to decide which timeline replaces
 /// which. The rules are in docs/formats/backup.md.
-package struct LineEnd {
+package struct TimelineEnd {
     /// Why one timeline replaces another as the source of a restore.
     enum Succession {
         /// The timeline has the other's last revision, and neither checksums nor revisions contradict that both are of
@@ -18,17 +18,17 @@ package struct LineEnd {
     /// The milliseconds by which the clocks of two hosts may differ.
     static let skew: Int64 = 500
 
-    package let line: BackupLine
+    package let line: Timeline
     /// The position at the end of the whole timeline, or nil if neither a file nor a heartbeat can be read.
     package let position: BackupPosition?
     /// The target's moment if the target is a time, and otherwise nil.
-    var moment: BackupLine.Moment?
+    var moment: Timeline.Moment?
     var revision: Int64
     /// The last time up to the target at which the cluster is known to have had this state.
     var time: Int64
     let origin: BackupOrigin
 
-    package init(_ line: BackupLine) throws {
+    package init(_ line: Timeline) throws {
         let end = try line.lastPosition()
         self.line = line
         position = end
@@ -44,7 +44,7 @@ package struct LineEnd {
         }
     }
 
-    func upTo(_ target: Int64) -> LineEnd {
+    func upTo(_ target: Int64) -> TimelineEnd {
         var end = self
         end.revision = min(target, line.lastRevision)
         return end
@@ -60,12 +60,12 @@ package struct LineEnd {
 
     /// Returns the timelines that no other timeline replaces. A restore needs exactly one.
     /// - Parameter now: the present time, if a backup with a fresh heartbeat is to count as running.
-    package static func current(among ends: [LineEnd], now: Int64? = nil) throws -> [LineEnd] {
+    package static func current(among ends: [TimelineEnd], now: Int64? = nil) throws -> [TimelineEnd] {
         try ends.filter { end in try !ends.reversed().contains { try $0.replaces(end, among: ends, now: now) } }
     }
 
     /// Whether this timeline's cluster replaces `other`. The comparison uses the history that `successor` returns.
-    func replaces(_ other: LineEnd, among ends: [LineEnd], now: Int64? = nil) throws -> Bool {
+    func replaces(_ other: TimelineEnd, among ends: [TimelineEnd], now: Int64? = nil) throws -> Bool {
         let successor = try successor(of: other, among: ends)
         if try successor.succession(of: other, now: now) != nil { return true }
         // An inherited origin survives the history that recorded it, and can show a restore that happened before the
@@ -81,29 +81,31 @@ package struct LineEnd {
     /// Returns the history of this timeline's cluster that has recorded a conflict with `other`, or else the first one
     /// after the end of `other`. Only that history saw in which state the cluster came back: by the time of a later
     /// history, the cluster may have overtaken the revision of `other`.
-    func successor(of other: LineEnd, among ends: [LineEnd]) throws -> LineEnd {
+    func successor(of other: TimelineEnd, among ends: [TimelineEnd]) throws -> TimelineEnd {
         guard origin.history != other.origin.history else { return self }
         let next = ends.filter { other.line.lastContact < $0.line.start && $0.line.start < line.start }
         return try (ends.filter { $0.hasRecordedConflict(other) } + next).first(where: sharesCluster) ?? self
     }
 
     /// Whether this timeline continues the cluster of `other`, with an overlap (`extends`) or after a gap (`resumes`).
-    func carriesOn(_ other: LineEnd) throws -> Bool { try succession(of: other) ?? .branches != .branches }
+    func carriesOn(_ other: TimelineEnd) throws -> Bool { try succession(of: other) ?? .branches != .branches }
 
-    func sharesCluster(with other: LineEnd) throws -> Bool {
+    func sharesCluster(with other: TimelineEnd) throws -> Bool {
         try other.position != nil && (other.line.isSame(as: line) || carriesOn(other) || other.carriesOn(self))
     }
 
     /// Whether this timeline's backup has recorded a conflict with `other`. The record is needed because the files that
     /// showed the conflict expire.
-    private func hasRecordedConflict(_ other: LineEnd) -> Bool {
-        let recorded = [position, line.heartbeats.last?.position].compactMap { $0?.rivals }.filter { $0.upperBound > 0 }
+    private func hasRecordedConflict(_ other: TimelineEnd) -> Bool {
+        let recorded = [position, line.heartbeats.last?.position].compactMap { $0?.conflicts }.filter {
+            $0.upperBound > 0
+        }
         return line.start != other.line.start && recorded.contains { $0.contains(other.line.lastContact) }
     }
 
     /// Returns why this timeline replaces `other`, or nil if it does not.
     /// - Parameter isRestored: whether an earlier origin of this cluster shows a restore.
-    func succession(of other: LineEnd, now: Int64? = nil, isRestored: Bool = false) throws -> Succession? {
+    func succession(of other: TimelineEnd, now: Int64? = nil, isRestored: Bool = false) throws -> Succession? {
         if line.isSame(as: other.line) { return nil }
         if try forks(after: other) { return .branches }
         let agreement = try agrees(with: other)
@@ -143,32 +145,32 @@ package struct LineEnd {
     }
 
     /// Whether both timelines are recordings of one cluster that have some revisions in common.
-    package func isReplica(of other: LineEnd) throws -> Bool {
+    package func isReplica(of other: TimelineEnd) throws -> Bool {
         if line.isSame(as: other.line) { return true }
         return try succession(of: other) == .extends || other.succession(of: self) == .extends
     }
 
     /// Whether this timeline's last change file is unreadable, and `other` received the same revision at about the same
     /// time.
-    func endsUnread(like other: LineEnd) throws -> Bool {
+    func endsUnread(like other: TimelineEnd) throws -> Bool {
         guard revision == other.revision, let ours = line.chain.file(holding: revision),
             let theirs = other.line.chain.file(holding: revision), abs(ours.time - theirs.time) < Heartbeat.timeout
         else { return false }
         return try line.header(ours) == nil
     }
 
-    func hasPredecessor(_ other: LineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
+    func hasPredecessor(_ other: TimelineEnd) -> Bool { position?.predecessor == other.line.fingerprint }
 
     /// Compares both timelines' checksums of the writes up to `revision`. Returns nil if one of them lacks the
     /// checksums.
-    func agrees(with other: LineEnd, at revision: Int64) throws -> Bool? {
+    func agrees(with other: TimelineEnd, at revision: Int64) throws -> Bool? {
         guard [line, other.line].allSatisfy({ $0.chain.first?.revisionBefore ?? .max <= revision }) else { return nil }
         let ours = try line.checksums(upTo: revision)
         let theirs = ours.isEmpty ? [] : try other.line.checksums(upTo: revision)
         return theirs.isEmpty ? nil : zip(ours.reversed(), theirs.reversed()).allSatisfy { $0 == $1 }
     }
 
-    func agrees(with other: LineEnd) throws -> Bool? {
+    func agrees(with other: TimelineEnd) throws -> Bool? {
         let shared = min(revision, other.revision)
         let last = min(line.lastRevision, other.line.lastRevision)
         if let answer = try agrees(with: other, at: shared) ?? agrees(with: other, at: last) { return answer }
@@ -180,7 +182,7 @@ package struct LineEnd {
 
     /// Whether this timeline's origin shows that `other` is of a different cluster: `other` had another revision when
     /// the origin was recorded, or the lineage check has found contradicting keys.
-    private func differsAtOrigin(from other: LineEnd) -> Bool {
+    private func differsAtOrigin(from other: TimelineEnd) -> Bool {
         guard origin == position?.origin, other.origin == other.position?.origin, origin.history != other.origin.history
         else { return false }
         if origin.isUnrelated { return other.origin.history < origin.history && !other.origin.isUnrelated }
@@ -192,20 +194,20 @@ package struct LineEnd {
 
     /// Whether both timelines have the same cluster ID, and no restore lies between their origins. A restore can keep
     /// the cluster ID, but it resets the raft index.
-    private func isSameCluster(as other: LineEnd) -> Bool {
+    private func isSameCluster(as other: TimelineEnd) -> Bool {
         guard let ours = position, let theirs = other.position else { return true }
         let wasReset = ours.origin.isRestored(since: theirs.origin) || theirs.origin.isRestored(since: ours.origin)
         return ours.clusterID == theirs.clusterID && !wasReset
     }
 
-    private func beganAfter(_ other: LineEnd) -> Bool {
+    private func beganAfter(_ other: TimelineEnd) -> Bool {
         guard line.isLinked || other.line.isLinked else { return line.start > other.line.start }
         return max(line.start, min(line.firstTime, time)) > other.line.lastContact
     }
 
     /// Whether this timeline is ahead of `other` in the same cluster. Revisions decide that, and times can only rule it
     /// out: a cluster that had the lower revision at the later time has gone back.
-    private func extends(_ other: LineEnd) throws -> Bool {
+    private func extends(_ other: TimelineEnd) throws -> Bool {
         let links = [line, other.line].map { $0.chain.last?.link?.after ?? 0 }
         guard (revision, time, line.start, links[0]) > (other.revision, other.time, other.line.start, links[1]),
             try !other.forks(after: self), try !hasOlderUsers(after: other)
@@ -229,24 +231,24 @@ package struct LineEnd {
         return later.users < position.users || position.contradictsUserNames(of: later)
     }
 
-    func beginsWithOtherUsers(than other: LineEnd) throws -> Bool {
+    func beginsWithOtherUsers(than other: TimelineEnd) throws -> Bool {
         try firstPosition().map(other.hasLostUsers) ?? false
     }
 
     /// Whether this timeline's cluster had a lower auth revision after the end of `other`. That reveals a revert of the
     /// cluster that undid only a change of users, and no write.
-    private func hasOlderUsers(after other: LineEnd) throws -> Bool {
+    private func hasOlderUsers(after other: TimelineEnd) throws -> Bool {
         guard let ours = position, let theirs = other.position?.users, ours.users.isKnown else { return false }
         if beganAfter(other), try min(ours.users, firstPosition()?.users ?? ours.users) < theirs { return true }
         let isLater = line.confirmedTime > other.line.confirmedTime + Heartbeat.timeout
         let hasNext = line.chain.file(holding: other.line.lastRevision + 1) != nil
         if ours.users < theirs { return (isLater || hasNext) && ours.usersCheck.hasAnswer }
-        return try hasUndone(theirs, of: LineEnd(other.line))
+        return try hasUndone(theirs, of: TimelineEnd(other.line))
     }
 
     /// Whether this timeline's writes after the revision of `other` were recorded with a lower auth revision than
     /// `theirs`, which `other` had reached by then.
-    func hasUndone(_ theirs: UsersVersion, of other: LineEnd) throws -> Bool {
+    func hasUndone(_ theirs: UsersVersion, of other: TimelineEnd) throws -> Bool {
         guard let next = line.chain.file(holding: other.revision + 1) else { return false }
         // If the next change file is damaged, one of the two files before it must have reached the auth revision
         // `theirs`.
@@ -266,7 +268,7 @@ package struct LineEnd {
 
     /// Whether this timeline is a fork of the same history as `other`, and all files that only this timeline has were
     /// written after the end of `other`.
-    private func forks(after other: LineEnd) throws -> Bool {
+    private func forks(after other: TimelineEnd) throws -> Bool {
         guard line.start == other.line.start else { return false }
         let shared = Set(other.line.chain)
         let own = line.chain.filter { !shared.contains($0) && includes($0) }

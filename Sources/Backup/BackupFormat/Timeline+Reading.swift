@@ -1,5 +1,5 @@
 // This extension has the queries that open a timeline's files. The other queries need only the file names.
-extension BackupLine {
+extension Timeline {
     /// Returns the position at the timeline's end. It comes from the last file's header, or else from the heartbeat, or
     /// else from the header of the file before. Returns nil if none of them is readable.
     package func lastPosition() throws -> BackupPosition? {
@@ -58,9 +58,9 @@ extension BackupLine {
     }
 
     /// Lists the store again, and returns this timeline's current files, since a running backup may have merged some.
-    private func listedAgain() throws -> BackupLine {
+    private func listedAgain() throws -> Timeline {
         let last = chain.last { $0.kind == .changes }
-        return try location.lines().last { line in
+        return try location.timelines().last { line in
             guard line.start == start, let last else { return false }
             return try line.position(at: last.revision)?.chain == last.link?.after ?? 0
         } ?? self

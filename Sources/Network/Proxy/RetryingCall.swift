@@ -6,7 +6,7 @@ internal import SwiftProtobuf
 /// A call to a member that the proxy retries until it succeeds. The proxy makes it for one message of a client's
 /// stream, and it must be safe to retry. A failure would end the client's stream with all its watches or leases, so the
 /// retries continue through a stall, an election and a switch to another member.
-final class RepeatedCall {
+final class RetryingCall {
     private static let attemptTime: TimeAmount = .seconds(10)
 
     private let upstream: Upstream

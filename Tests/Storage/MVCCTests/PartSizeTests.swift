@@ -7,7 +7,7 @@ import SwiftProtobuf
 import Testing
 
 /// Any response keeps to its window, and its pieces are together what the store gives at once.
-@Suite struct WindowTests {
+@Suite struct PartSizeTests {
     private func filled() throws -> TestStore {
         let real = try TestStore()
         for i in 0..<120 {
@@ -51,17 +51,17 @@ import Testing
     }
 
     /// As a member reads them, by plans where there are some, while the store changes.
-    private func rest(from cursor: RangeCursor?, in real: TestStore, window: Int) throws -> [[UInt8]] {
+    private func rest(from cursor: RangeCursor?, in real: TestStore, partSize: Int) throws -> [[UInt8]] {
         var (pieces, next) = ([[UInt8]](), cursor)
         while var cursor = next {
             try real.put("key/\(pieces.count % 60)", "later")
-            var (budget, piece) = (ReadBudget(units: 30, window: window), [UInt8]())
-            let limit = 2 * max(window, cursor.partBytes) + 1
+            var (budget, piece) = (ReadBudget(units: 30, partSize: partSize), [UInt8]())
+            let limit = 2 * max(partSize, cursor.partBytes) + 1
             let plan = real.store.planPart(from: cursor, isHeld: true, header: TestStore.header, &budget)
             if let read = plan?.read(limit: limit) {
                 (piece, next) = read
             } else {
-                (cursor, budget) = (plan?.beginning ?? cursor, ReadBudget(units: 30, window: window))
+                (cursor, budget) = (plan?.beginning ?? cursor, ReadBudget(units: 30, partSize: partSize))
                 next = try real.store.appendPart(
                     from: cursor, isHeld: true, header: TestStore.header, &budget, into: &piece)
             }
@@ -88,17 +88,17 @@ import Testing
             let (request, header): ([UInt8], _) = (try txn.serializedBytes(), TestStore.header)
             var expected: [UInt8] = []
             try real.store.txn(TxnCommand(request), in: request, header: header, into: &expected)
-            let window = [30, 2500, 1 << 20][random.next(below: 3)]
-            var budget = ReadBudget(units: 1000, window: window)
+            let partSize = [30, 2500, 1 << 20][random.next(below: 3)]
+            var budget = ReadBudget(units: 1000, partSize: partSize)
             guard let plan = try real.store.planTxn(TxnCommand(request), in: request, header: header, rows: 1, &budget)
             else { continue }
             for number in 0..<50 { try real.put("key/\(number)5", "between") }
             try real.delete("key/20")
             try real.commit()
-            let (first, next) = try #require(plan.read(limit: window))
+            let (first, next) = try #require(plan.read(limit: partSize))
             (planned, divided) = (planned + 1, divided + (next == nil ? 0 : 1))
-            #expect(first.count <= window + 100, "seed \(seed)")
-            #expect(try first + rest(from: next, in: real, window: window).joined() == expected, "seed \(seed)")
+            #expect(first.count <= partSize + 100, "seed \(seed)")
+            #expect(try first + rest(from: next, in: real, partSize: partSize).joined() == expected, "seed \(seed)")
 
             let again = try real.store.beginRange(at: plan.beginning, isHeld: true)
             repeat { budget = ReadBudget(units: 20) } while try !again.step(in: real.store, &budget)
@@ -112,8 +112,8 @@ import Testing
         var divided = 0
         for _ in 0..<50 {
             let (real, twin) = (try filled(), try filled())
-            let window = [0, 30, 200, 2500][random.next(below: 4)]
-            var budget = ReadBudget(units: [2, 20, 1000][random.next(below: 3)], window: window)
+            let partSize = [0, 30, 200, 2500][random.next(below: 4)]
+            var budget = ReadBudget(units: [2, 20, 1000][random.next(below: 3)], partSize: partSize)
             var (expected, first) = ([UInt8](), [UInt8]())
             var (run, next): (ReadRun?, RangeCursor?) = (nil, nil)
             let header = TestStore.header
@@ -128,20 +128,22 @@ import Testing
                 if let plan = try real.store.planRange(
                     RangeCommand(request), in: request, header: header, rows: 1, &slice)
                 {
-                    (first, next) = try #require(plan.read(limit: window))
+                    (first, next) = try #require(plan.read(limit: partSize))
                 } else {
                     run = try real.store.beginRange(
                         RangeCommand(request), in: request, header: header, &budget, into: &first)
                 }
             }
             if let run {
-                repeat { budget = ReadBudget(units: 20) } while try !run.step(in: real.store, &budget, keeping: window)
+                repeat {
+                    budget = ReadBudget(units: 20)
+                } while try !run.step(in: real.store, &budget, keeping: partSize)
                 (first, next) = (run.takeResponse(), run.takeRest())
             }
             // The headers of a transaction and of its operations do not count.
-            #expect(first.count <= 2 * window + 100, "seed \(seed)")
+            #expect(first.count <= 2 * partSize + 100, "seed \(seed)")
             if next != nil { divided += 1 }
-            #expect(try first + rest(from: next, in: real, window: window).joined() == expected, "seed \(seed)")
+            #expect(try first + rest(from: next, in: real, partSize: partSize).joined() == expected, "seed \(seed)")
         }
         #expect(divided > 20)
     }

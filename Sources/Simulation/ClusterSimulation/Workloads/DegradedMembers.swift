@@ -12,7 +12,7 @@ internal import SwiftProtobuf
 /// A workload that degrades one member at a time for up to two minutes, while a client at each member puts and reads at
 /// a fixed rate. The healthy members must answer quickly. The degraded member must answer quickly or refuse at once,
 /// and its memory must stay bounded.
-package final class Sicknesses: Workload {
+package final class DegradedMembers: Workload {
     private enum Kind: CaseIterable {
         case slowSyncs, hangingDisk, hangingLog, hangingBackend, fullDataDisk, fullLog, starvation, freeze
 
@@ -100,7 +100,7 @@ package final class Sicknesses: Workload {
 
     private func bound(of member: Int) -> Int { world.cluster.configuration(of: member).logBacklogBytes }
 
-    // MARK: Sicknesses
+    // MARK: Kinds of degradation
 
     private func degradeMember() {
         guard !group.isStopped else { return }

@@ -8,7 +8,7 @@ import PlatformSim
 import SwiftProtobuf
 import Testing
 
-@Suite("Hash over effects") struct EffectsHashTests {
+@Suite("Hash over effects") struct ApplyChecksumTests {
     private func write(_ test: TestApplier, _ range: ClosedRange<UInt64>, odd: UInt64? = nil) throws {
         for index in range {
             try test.apply { request in
@@ -34,12 +34,13 @@ import Testing
         try write(two, 1001...2500)
         try two.commit()
         try write(two, 2501...3200)
-        let windows = one.applier.backend.effects.finished
-        #expect(windows.map(\.index.rawValue) == [1000, 2000, 3000])
+        let intervals = one.applier.backend.applyChecksum.finished
+        #expect(intervals.map(\.index.rawValue) == [1000, 2000, 3000])
         // Finished windows are not kept over a restart, only the one under way.
-        #expect(two.applier.backend.effects.finished == Array(windows.dropFirst()))
+        #expect(two.applier.backend.applyChecksum.finished == Array(intervals.dropFirst()))
         #expect(
-            ApplyChecksum.compare(windows, two.applier.backend.effects.finished) == .agree(through: LogIndex(3000)))
+            ApplyChecksum.compare(intervals, two.applier.backend.applyChecksum.finished)
+                == .agree(through: LogIndex(3000)))
     }
 
     @Test("A different effect shows in its window, and a lasting difference in every later one")
@@ -48,7 +49,7 @@ import Testing
         let two = try TestApplier()
         try write(one, 1...3200)
         try write(two, 1...3200, odd: 1500)
-        let (a, b) = (one.applier.backend.effects.finished, two.applier.backend.effects.finished)
+        let (a, b) = (one.applier.backend.applyChecksum.finished, two.applier.backend.applyChecksum.finished)
         #expect(a[0] == b[0] && a[1] != b[1] && a[2] == b[2])
         #expect(ApplyChecksum.compare(a, b) == .differ(at: LogIndex(2000)))
         let three = try TestApplier()
@@ -56,7 +57,7 @@ import Testing
         // One member misses what an entry did: every later window ends with another state.
         try three.apply([], at: 901)
         try write(three, 902...3200)
-        #expect(zip(a, three.applier.backend.effects.finished).allSatisfy { $0 != $1 })
+        #expect(zip(a, three.applier.backend.applyChecksum.finished).allSatisfy { $0 != $1 })
         #expect(ApplyChecksum.compare(a, []) == .unknown)
     }
 
@@ -74,15 +75,15 @@ import Testing
             try write(test, 2...1001)
         }
         #expect(one.applier.store.lease(LeaseID(7)) != two.applier.store.lease(LeaseID(7)))
-        #expect(one.applier.backend.effects.finished == two.applier.backend.effects.finished)
-        #expect(one.applier.backend.effects.finished.count == 1)
+        #expect(one.applier.backend.applyChecksum.finished == two.applier.backend.applyChecksum.finished)
+        #expect(one.applier.backend.applyChecksum.finished.count == 1)
     }
 
     @Test("After another program wrote the file the window under way is left out")
     func foreignWriter() throws {
         let test = try TestApplier()
         try write(test, 1...500)
-        let stored = try #require(test.applier.backend.effects.encoded(at: LogIndex(500)))
+        let stored = try #require(test.applier.backend.applyChecksum.encoded(at: LogIndex(500)))
         #expect(ApplyChecksum(after: LogIndex(500), stored: stored).encoded(at: LogIndex(500)) == stored)
         // As etcd leaves it: a later index, and the hash of an earlier one. Or a torn value.
         #expect(ApplyChecksum(after: LogIndex(600), stored: stored).encoded(at: LogIndex(600)) == nil)

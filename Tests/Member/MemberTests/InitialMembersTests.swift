@@ -8,7 +8,7 @@ import SwiftProtobuf
 import Testing
 
 /// A cluster that is being founded, in virtual time.
-@Suite struct FoundingTests {
+@Suite struct InitialMembersTests {
     /// As long as a member has not said its version the cluster's is 3.0.0, which says nothing of the directories' age.
     @Test func membersRestartBeforeTheLastOneHasCome() throws {
         let cluster = try SimulatedCluster(3)

@@ -1,5 +1,5 @@
 /// The timeouts and retry periods of the S3 client. Pass a value to `S3Store` to change the defaults.
-package struct S3Patience: Sendable {
+package struct S3Timeouts: Sendable {
     /// The slowest accepted transfer rate. A request's timeout is `silence` plus the time that its bytes need at this
     /// rate.
     static let leastBytesPerSecond: Int = 32 << 10

@@ -1,8 +1,8 @@
 internal import Synchronization
 
 /// Tracks the guaranteed lifetime of a lease: the time until which it certainly has not expired, by this machine's
-/// clock. Each confirmed renewal extends the tenure, and the holder's work is cancelled when the tenure ends.
-package final class Tenure: Sendable {
+/// clock. Each confirmed renewal extends the lifetime, and the holder's work is cancelled when the lifetime ends.
+package final class LeaseLifetime: Sendable {
     private struct State {
         /// When the last confirmed renewal was sent.
         var renewed: ContinuousClock.Instant
@@ -71,14 +71,14 @@ package final class Tenure: Sendable {
         throw ClientError(.timedOut, "context deadline exceeded while renewing lease \(lease.id)" + cause)
     }
 
-    /// Waits until the tenure ends, and then throws. Unlike an event loop's timers, this wait counts the time during
+    /// Waits until the lifetime ends, and then throws. Unlike an event loop's timers, this wait counts the time during
     /// which the machine is suspended.
     @Sendable func expire() async throws -> Never {
         while case let end = end, ContinuousClock.now < end { try await Task.sleep(until: end, tolerance: .zero) }
         throw loss
     }
 
-    /// Sets a timer that aborts `race` when the tenure ends. The timer fires even while all of Swift's threads are
+    /// Sets a timer that aborts `race` when the lifetime ends. The timer fires even while all of Swift's threads are
     /// busy.
     package func setAlarm(for race: Race) {
         let end: ContinuousClock.Instant = end

@@ -14,7 +14,7 @@ internal import SwiftProtobuf
 /// refusal on. After a restart it may also answer a status request, from a state that a power loss has rolled back. A
 /// member that was added later must serve a stranger nothing, and must never lack a key that was written before it
 /// joined.
-final class Strangers: Workload {
+final class UnauthenticatedClients: Workload {
     private static let rule: String = "a member answers only from what it knows"
     private static let key: String = "secret"
 

@@ -1,6 +1,6 @@
 // This extension looks up times for point-in-time recovery. Clock steps (jumps of the backup's wall clock) divide a
 // timeline into periods, and within a period the recorded times never decrease.
-extension BackupLine {
+extension Timeline {
     /// An unambiguous point in time on a timeline: a wall-clock reading, and the number of clock steps before it.
     package struct Moment {
         package let time: Int64

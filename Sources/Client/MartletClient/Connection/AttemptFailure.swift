@@ -8,7 +8,7 @@ package enum CallKind: Sendable {
     /// A write that is safe to retry, because applying it twice has the same effect as applying it once.
     case idempotent
     /// A read that needs a leader, and is always safe to retry.
-    case repeatable
+    case retryable
     /// A call that is safe to retry, and that a member without a leader can serve.
     case local
     /// A call that needs no leader but may stall its member, so the monitor never moves it to a second member.
@@ -19,7 +19,7 @@ package enum CallKind: Sendable {
 
 /// The classification of a failed attempt: the error to report, and how to retry. A write may have been applied unless
 /// the server's error is one of `EtcdError.refusals`.
-struct Verdict {
+struct AttemptFailure {
     enum Remedy {
         case none
         case anotherMember
@@ -86,8 +86,8 @@ struct Verdict {
     /// Classifies a transport failure, or a server error that `EtcdError` does not recognize.
     private static func meaning(of status: RPCError) -> (ClientError.Code, Remedy) {
         if status.code == .deadlineExceeded { return (.timedOut, .anotherMember) }
-        let isPassing: Bool = status.code == .unavailable || status.code == .cancelled || status.cause != nil
-        return isPassing ? (.unavailable, .anotherMember) : (.refused, .none)
+        let isTransient: Bool = status.code == .unavailable || status.code == .cancelled || status.cause != nil
+        return isTransient ? (.unavailable, .anotherMember) : (.refused, .none)
     }
 
     private static let timeouts: [EtcdError] = [
@@ -110,7 +110,7 @@ extension RPCError {
     init?(ofCall error: any Error) {
         switch error {
         case let status as RPCError: self = status
-        case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: Verdict.overtaken)
+        case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: AttemptFailure.overtaken)
         // grpc-swift throws a `RuntimeError` when the connection has already closed.
         case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
         default: return nil

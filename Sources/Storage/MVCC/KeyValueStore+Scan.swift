@@ -4,7 +4,7 @@ internal import MartletEtcdProto
 
 /// A prefetch of the rows that the next slice of the space ledger's scan reads from the backend's file. It can run on
 /// another thread, so that the scan does not wait for the disk.
-package struct SurveyFetch: Sendable {
+package struct ScanPrefetch: Sendable {
     fileprivate static let replacedRows: Int = 64
 
     fileprivate let version: StoredVersion
@@ -32,16 +32,16 @@ extension KeyValueStore {
     static let rowOverhead: Int = 33
 
     /// Whether the store has a space ledger that has not counted all rows yet.
-    package var hasRowsToSurvey: Bool {
+    package var hasRowsToScan: Bool {
         ledger.map { !$0.isComplete || $0.next.main <= currentRevision || !$0.unmeasured.isEmpty } ?? false
     }
 
     /// Returns a prefetch of the rows that the scan's next slice may need from the disk, or nil if it needs none.
-    package func rowsToFetch(limit: Int) -> SurveyFetch? {
-        guard hasRowsToSurvey, let ledger, isStored(ledger.next) || !ledger.unmeasured.isEmpty else { return nil }
-        return SurveyFetch(
+    package func rowsToFetch(limit: Int) -> ScanPrefetch? {
+        guard hasRowsToScan, let ledger, isStored(ledger.next) || !ledger.unmeasured.isEmpty else { return nil }
+        return ScanPrefetch(
             version: backend.committedVersion, next: isStored(ledger.next) ? ledger.next : nil, limit: limit,
-            replaced: ledger.unmeasured.prefix(SurveyFetch.replacedRows).compactMap(\.former))
+            replaced: ledger.unmeasured.prefix(ScanPrefetch.replacedRows).compactMap(\.former))
     }
 
     /// Adds the next rows to the ledger. It reads their keys, not their values.
@@ -49,12 +49,12 @@ extension KeyValueStore {
     ///   - limit: the size of the slice. A row counts 1, and a row in the file 1 more for each KiB.
     ///   - isFetched: whether the rows of ``rowsToFetch(limit:)`` are in memory. If not, the call reads nothing that
     ///     needs the disk.
-    package func surveyRows(limit: Int, isFetched: Bool = true) throws(StoreError) {
+    package func scanRows(limit: Int, isFetched: Bool = true) throws(StoreError) {
         precondition(changes == 0, "a survey inside a transaction")
         guard var ledger = self.ledger.take() else { return }
         defer { self.ledger = ledger }
         ledger.start = ledger.start ?? currentRevision
-        let fetched: Int = isFetched ? min(ledger.unmeasured.count, SurveyFetch.replacedRows) : 0
+        let fetched: Int = isFetched ? min(ledger.unmeasured.count, ScanPrefetch.replacedRows) : 0
         if isFetched || !isStored(ledger.next) { try addRows(limit: limit, to: &ledger) }
         for number in 0..<limit {
             guard let (revision, former, tombstone) = ledger.unmeasured.first else { return ledger.unmeasured = [] }
@@ -71,7 +71,7 @@ extension KeyValueStore {
     }
 
     /// Fills the new ledger of a store that has just been opened from the recorded `sizes`, without reading any row.
-    package func surveyRows(_ sizes: RowSizes) {
+    package func scanRows(_ sizes: RowSizes) {
         // There are no sizes if the store read its rows itself instead of during the opening of the file.
         guard !sizes.rows.isEmpty, var ledger = self.ledger.take() else { return }
         precondition(ledger.start == nil && backend.firstBufferedRow == nil, "the sizes are those of other rows")

@@ -3,7 +3,7 @@
 ///
 /// A search starts at the lowest branch of the previous search if that branch covers its key. The leaves of a batch of
 /// keys are prefetched together, because cache misses are most of the cost of a search.
-package struct FoundValues {
+package struct BatchLookup {
     /// The branch page directly above a leaf, and the range of keys that the branch covers.
     private struct Parent {
         var page: Page

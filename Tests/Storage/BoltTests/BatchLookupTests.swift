@@ -3,7 +3,7 @@ import MartletBolt
 import PlatformSim
 import Testing
 
-@Suite struct FoundValuesTests {
+@Suite struct BatchLookupTests {
     private func key(_ number: Int) -> [UInt8] {
         [UInt8(number >> 8), UInt8(number & 255)] + repeatElement(0, count: 60)
     }
@@ -24,7 +24,7 @@ import Testing
 
         var numbers = Array(0..<count) + (0..<count).reversed() + stride(from: 0, to: count, by: 7)
         numbers += (0..<500).map { _ in random.next(below: count) }
-        var values = FoundValues(in: bucket)
+        var values = BatchLookup(in: bucket)
         #expect(try values.find(numbers.flatMap { key(2 * $0) }, width: 62))
         try #require(values.count == numbers.count)
         for (place, number) in numbers.enumerated() {

@@ -5,8 +5,8 @@ internal import Platform
 /// check `isOpen` before they propose, call `begin` when they do, and `end` when the write is applied.
 ///
 /// A write in the log delays every later write, so writes beyond the budget wait outside the log, in a fair queue
-/// (``ChangesAwaitingWindow``). The budget has a fixed size. See docs/internals/member.md, "A flood of changes".
-struct ChangeWindow {
+/// (``WritesAwaitingBudget``). The budget has a fixed size. See docs/internals/member.md, "A flood of changes".
+struct WriteBudget {
     private struct Flight {
         var bytes: Int
         var isSmall: Bool

@@ -9,26 +9,26 @@ internal import Platform
 
 // The lineage check. An emptied or reverted cluster keeps its ID, and can overtake its old revision while no backup is
 // watching. So the backup compares one snapshot of each history with the history before, and records the result in the
-// origin. See "The verdict" in docs/formats/backup.md.
+// origin. See "The lineage check" in docs/formats/backup.md.
 extension BackupPosition {
     /// Runs the lineage check for the snapshot at this position, and stores the result in `origin`. The origin is
     /// inherited from the directory's previous history if that history is of the same cluster. It becomes `unrelated`
     /// if the snapshot contradicts a history that the file names suggest it continues.
     /// - Parameter contradicts: whether the snapshot contradicts a timeline; see `BackupRestore.isContradicted`.
     /// - Throws: if a history cannot be compared. `origin` then keeps what it has inherited up to that point.
-    package mutating func judge(
-        after local: [BackupLine], _ foreign: [BackupLine], contradicts: (LineEnd, _ fork: Int64?) throws -> Bool
+    package mutating func checkLineage(
+        after local: [Timeline], _ foreign: [Timeline], contradicts: (TimelineEnd, _ fork: Int64?) throws -> Bool
     ) throws {
-        let own = try local.last { $0.start >= origin.history }.map(LineEnd.init)
+        let own = try local.last { $0.start >= origin.history }.map(TimelineEnd.init)
         let first = origin
         let start = own?.line.start ?? origin.history
         let present = BackupOrigin(history: start, revision: revision, raftIndex: raftIndex)
-        func ends(_ lines: [BackupLine], before time: Int64) throws -> [LineEnd] {
-            try lines.filter { $0.start < time && !$0.snapshots.isEmpty }.map(LineEnd.init)
+        func ends(_ lines: [Timeline], before time: Int64) throws -> [TimelineEnd] {
+            try lines.filter { $0.start < time && !$0.snapshots.isEmpty }.map(TimelineEnd.init)
         }
         let ours = try ends(local, before: first.history)
         let theirs = try ends(foreign, before: start).sorted { $0.time < $1.time }
-        func isContradicted(_ end: LineEnd, upTo fork: Int64? = nil) throws -> Bool {
+        func isContradicted(_ end: TimelineEnd, upTo fork: Int64? = nil) throws -> Bool {
             if fork == nil, end.time < start {
                 if try end.hasLostUsers(at: self) || own?.beginsWithOtherUsers(than: end) == true { return true }
             }
@@ -36,13 +36,13 @@ extension BackupPosition {
         }
         // An inherited origin is older than the histories that other hosts have recorded since, so those are compared
         // with the present state instead.
-        func isFollowed(_ end: LineEnd) -> Bool {
+        func isFollowed(_ end: TimelineEnd) -> Bool {
             follows(end, at: (first.history..<start).contains(end.time) ? present : first)
         }
         // An inherited origin would hide that the cluster has gone back since another host's history.
         let wentBack = try theirs.contains { end in
             try end.position?.clusterID == clusterID && ours.last?.time ?? .max < end.time
-                && end.time + LineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
+                && end.time + TimelineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
         }
         // The lineage check of an earlier history covers the histories that had ended when it began. Histories that no
         // such check covers are compared here.
@@ -54,7 +54,7 @@ extension BackupPosition {
             if try isContradicted(previous) { return origin = origin.unrelated }
             origin = previous.origin
             step = previous.origin
-            if previous.position?.isJudged == true { covered = max(covered, previous.line.start) }
+            if previous.position?.isLineageChecked == true { covered = max(covered, previous.line.start) }
         }
         // A history of Martlet 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. The call below throws
         // for such a history.
@@ -64,7 +64,7 @@ extension BackupPosition {
             guard end.time >= step.history || follows(end, at: step) else { continue }
             if try isContradicted(end) { return origin = (end.time < origin.history ? origin : present).unrelated }
             if end.origin.history < step.history { step = end.origin }
-            if end.position?.isJudged == true { covered = max(covered, end.line.start) }
+            if end.position?.isLineageChecked == true { covered = max(covered, end.line.start) }
             hasFormer = true
         }
         // A cluster may be restored from any earlier history, even from one that a later history has contradicted.
@@ -74,7 +74,7 @@ extension BackupPosition {
     }
 
     /// Whether a cluster can have got from the end of `previous` to `start` by writes alone.
-    private func follows(_ previous: LineEnd, at start: BackupOrigin) -> Bool {
+    private func follows(_ previous: TimelineEnd, at start: BackupOrigin) -> Bool {
         guard let end = previous.position else { return false }
         return end.clusterID == clusterID && previous.revision <= start.revision && end.raftIndex <= start.raftIndex
             && start.restoredRevision < end.revision
@@ -91,7 +91,7 @@ extension BackupRestore {
     /// its last write.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
     /// - Throws: `BackupDamage` if no snapshot is intact, or a file is unavailable.
-    package func isContradicted(_ end: LineEnd, by path: String, upTo fork: Int64?) throws -> Bool {
+    package func isContradicted(_ end: TimelineEnd, by path: String, upTo fork: Int64?) throws -> Bool {
         let restored = path + ".earlier"
         defer { try? LinuxDisk().remove(restored) }
         let isEncrypted = end.line.allPaths.contains { $0.hasSuffix(BackupName.encrypted) }
@@ -134,7 +134,7 @@ extension BackupRestore {
     /// - Returns: the revision up to which a compaction may have removed writes.
     @discardableResult private func forEachRow(in path: String, take: (Digest, Write, [UInt8]) -> Void) throws -> Int64
     {
-        let database = try DatabaseFile(path, patience: .zero).open()
+        let database = try DatabaseFile(path, lockTimeout: .zero).open()
         defer { try? database.close() }
         let version = try database.beginRead()
         defer { version.close() }

@@ -4,7 +4,7 @@ internal import NIOHTTP1
 
 /// Collects the other members' reports for the console. However many callers ask, only one round of requests runs at a
 /// time, and at most two run in a second. Used on its event loop only.
-final class PeerSurvey {
+final class PeerReportCollector {
     private static let timeout: TimeAmount = .seconds(1)
     private static let validity: TimeAmount = .milliseconds(500)
     private static let reportBytes: Int = 64 << 10

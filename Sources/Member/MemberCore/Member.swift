@@ -191,7 +191,8 @@ package final class Member {
     private func advanceRaftClock() -> Bool {
         guard let late = ticks.takeTimed(at: context.now) else { return false }
         checkHealth(late: late)
-        if log.allowsTick(context) { context.node.tick() }
+        let missed = Int(late.inNanoseconds / context.configuration.heartbeatInterval.inNanoseconds)
+        if log.allowsTick(context) { context.node.tick(afterMissing: missed) }
         return true
     }
 

@@ -54,7 +54,9 @@ extension Raft {
         if role == .preCandidate && preVoteRetries > 0 { return 1 }
         guard role == .follower, leader != .none else { return randomizedElectionTimeout }
         let order = ElectionOrder(of: id, after: leader, among: tracker.configuration.voters.ids)
-        return order.timeout(electionTicks: config.electionTicks).map { $0 + graceTicks } ?? randomizedElectionTimeout
+        // The grace lets the leader pause for a certain time, which also passes while this node waits for the CPU.
+        let grace = max(0, graceTicks - missedTicks)
+        return order.timeout(electionTicks: config.electionTicks).map { $0 + grace } ?? randomizedElectionTimeout
     }
 
     /// Updates `preVoteRetries` before a campaign: refills it if this follower has just lost its leader, and counts it

@@ -52,6 +52,8 @@ public struct ReadState: Sendable, Hashable {
     var uncommittedSize: UInt64 = 0
 
     var electionElapsed = 0
+    /// The ticks that this node has missed, because it did not run, since the first tick that `electionElapsed` counts.
+    var missedTicks: Int = 0
     var heartbeatElapsed = 0
     var randomizedElectionTimeout = 0
     /// How many more times this node may retry the pre-vote requests of an ordered campaign (see `ElectionOrder`).
@@ -270,7 +272,9 @@ public struct ReadState: Sendable, Hashable {
 
     // MARK: Ticks
 
-    mutating func tick() {
+    mutating func tick(afterMissing missed: Int = 0) {
+        // The ticks before the first one may have been missed before the leader's last message arrived.
+        missedTicks = electionElapsed == 0 ? 0 : min(missedTicks + missed, config.electionTicks)
         if role == .leader { tickHeartbeat() } else { tickElection() }
     }
 

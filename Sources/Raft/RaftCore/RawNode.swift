@@ -70,6 +70,14 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
+    /// Advances the node's time by one tick, after it has not run for `missed` ticks. Those count only towards the grace
+    /// of ``Config/outlastsShortPauses``.
+    @_specialize(where S == MemoryStorage)
+    package mutating func tick(afterMissing missed: Int) {
+        raft.tick(afterMissing: missed)
+        raft.checkInvariants()
+    }
+
     /// Starts an election now. Has no effect on a leader, a learner or a removed node.
     @_specialize(where S == MemoryStorage)
     public mutating func campaign() {

@@ -53,6 +53,26 @@ import Testing
         #expect(cluster[leader].core.term == term && cluster.leader == leader)
     }
 
+    /// Such followers get three ticks in 900 ms. etcd's first of two campaigns after 13 ticks on average.
+    @Test(arguments: [0, 13, 31]) func starvedFollowersReplaceASilentLeaderAsSoonAsEtcd(phase: Int) throws {
+        let cluster = try SimulatedCluster.ready()
+        let leader = try #require(cluster.leader)
+        let followers = Set([0, 1, 2]).subtracting([leader])
+        for step in 0..<450 + phase {
+            starve([0, 1, 2], cluster)(step)
+            try cluster.step()
+        }
+        var step = phase
+        let silentSince = cluster.clock.now()
+        while !followers.contains(where: { cluster[$0].core.isLeader }), step < 1_000 {
+            starve(followers, cluster)(step)
+            cluster.paused.insert(leader)
+            try cluster.step()
+            step += 1
+        }
+        #expect((.milliseconds(1_500) ... .milliseconds(4_300)).contains(cluster.clock.now() - silentSince))
+    }
+
     /// A load that slows whichever member leads.
     @Test func leadershipDoesNotGoRound() throws {
         let cluster = try SimulatedCluster.ready()

@@ -93,7 +93,7 @@ package struct RaftNode {
 
     // MARK: Events
 
-    package mutating func tick() { raw.tick() }
+    package mutating func tick(afterMissing missed: Int = 0) { raw.tick(afterMissing: missed) }
     package mutating func step(_ message: Message) throws(StepError) { try raw.step(message) }
     package mutating func reportUnreachable(_ peer: MemberID) { raw.reportUnreachable(peer) }
     package mutating func reportSnapshot(to peer: MemberID, failed: Bool) {

@@ -41,8 +41,8 @@ package enum GoDuration {
         for digit in parts.count == 2 ? parts[1] : "" {
             // Digits below a nanosecond are truncated, as in Go.
             unit /= 10
-            result += unit * Int64(digit.wholeNumberValue ?? 0)
-            if result < 0 { return nil }
+            (result, overflow) = result.addingReportingOverflow(unit * Int64(digit.wholeNumberValue ?? 0))
+            if overflow { return nil }
         }
         return result
     }

@@ -35,6 +35,7 @@ import martlet
         #expect(backups.name(at: Self.moment) == old)
         #expect(backups.moment(of: old) == Self.moment)
         #expect(backups.moment(of: LogBackups.compressedName(of: old)) == Self.moment)
+        #expect(backups.moment(of: old.replacing("T22", with: "T9223372036854775807")) == nil)
         for other in [log, "x" + old, old + "x", "etcd-2026-13-23T22-26-06.123.log", "etcd-1-2-3-4-5-6-7.log", ""] {
             #expect(backups.moment(of: other) == nil, "\(other)")
         }

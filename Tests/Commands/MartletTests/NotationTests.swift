@@ -13,7 +13,9 @@ import martlet
         #expect(GoDuration.parse(text) == .nanoseconds(nanoseconds))
     }
 
-    @Test(arguments: ["", "5", "s", "1", "1x", "1 s", "--1s", ".s", "1.2.3s", "9999999999h", "1s2", "+", "1e3s"])
+    @Test(arguments: [
+        "", "5", "s", "1", "1x", "1 s", "--1s", ".s", "1.2.3s", "9999999999h", "1s2", "+", "1e3s", "9223372036.9s",
+    ])
     func badDurations(_ text: String) {
         #expect(GoDuration.parse(text) == nil)
     }

@@ -86,9 +86,10 @@ package struct LogBackups: Sendable {
         let parts = rest.dropFirst(stem.count).dropLast(suffix.count).split { "-T.".contains($0) }.map { Int64($0) }
         guard parts.count == 7, case let numbers = parts.compactMap(\.self), numbers.count == 7 else { return nil }
         let date = CivilDate(year: numbers[0], month: numbers[1], day: numbers[2])
-        guard (0...9999).contains(date.year), (1...12).contains(date.month), (1...31).contains(date.day) else {
-            return nil
-        }
+        // Larger numbers could overflow below.
+        guard numbers.allSatisfy({ (0...9999).contains($0) }), (1...12).contains(date.month),
+            (1...31).contains(date.day)
+        else { return nil }
         let time = ((date.daysSince1970 * 24 + numbers[3]) * 60 + numbers[4]) * 60 + numbers[5]
         let moment = time * 1000 + numbers[6]
         // Only files named by this type are backups; others must not be deleted.

@@ -1,7 +1,7 @@
 internal import Base
 internal import MartletOperations
 internal import MartletStreams
-internal import Platform
+package import Platform
 
 /// Reads one file of a backup, which consists of a header and compressed, checksummed content. The initializer decodes
 /// the header, and `read` streams the content. Format: docs/formats/backup.md.
@@ -64,8 +64,15 @@ package struct BackupFile {
         do { return try body() } catch let error as MalformedBytes {
             throw BackupDamage(path: path, reason: error.description)
         } catch let error as DiskError {
-            let isMissing = error.reason == .notFound
-            throw BackupDamage(path: path, reason: error.reason.text, isMissing: isMissing, isUnavailable: !isMissing)
+            throw BackupDamage(error, of: path)
         }
+    }
+}
+
+extension BackupDamage {
+    /// Describes a file that cannot be opened or read. Unless it is missing, it may be whole and readable later.
+    package init(_ error: DiskError, of path: String) {
+        let isMissing = error.reason == .notFound
+        self.init(path: path, reason: error.reason.text, isMissing: isMissing, isUnavailable: !isMissing)
     }
 }

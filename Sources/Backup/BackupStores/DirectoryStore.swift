@@ -44,7 +44,7 @@ package struct DirectoryStore: FileStore {
 
     package func open(_ path: String) throws -> any ByteSource {
         do { return try FileSource("\(name)/\(path)") } catch let error as DiskError {
-            throw BackupDamage(path: "\(name)/\(path)", reason: error.reason.text, isMissing: error.reason == .notFound)
+            throw BackupDamage(error, of: "\(name)/\(path)")
         }
     }
 

@@ -53,6 +53,17 @@ import Testing
         }
     }
 
+    @Test func aFileThatCannotBeOpenedIsNotTakenForDamaged() async throws {
+        try await withMember { _, local in
+            let store = try DirectoryStore(creating: local + "-store")
+            try FileManager.default.createSymbolicLink(atPath: local + "-store/loop", withDestinationPath: "loop")
+            for (name, isUnavailable) in [("loop", true), ("absent", false)] {
+                let damage = #expect(throws: BackupDamage.self) { try store.open(name) }
+                #expect(damage?.isUnavailable == isUnavailable)
+            }
+        }
+    }
+
     /// A store may take small objects, and refuse an upload in parts.
     @Test func onlyASnapshotShowsThatTheStoreTakesTheBackup() async throws {
         try await withMember { server, local in

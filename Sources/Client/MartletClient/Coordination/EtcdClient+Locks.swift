@@ -90,7 +90,7 @@ extension EtcdClient {
     }
 
     /// Waits until the caller wins an election, runs `body`, and resigns. The rules of `withLock` apply.
-    /// - Parameter value: what ``leaders(of:)`` shows, such as the candidate's address.
+    /// - Parameter value: what ``leaders(of:isNilWithoutContact:)`` shows, such as the candidate's address.
     @discardableResult public func withLeadership<Result: Sendable>(
         of election: ByteString, as value: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
@@ -100,15 +100,9 @@ extension EtcdClient {
 
     /// Yields the leader's key and value, first as they are now and then after each change; nil while there is no
     /// leader.
-    public func leaders(of election: ByteString) -> Responses<KeyValue?> {
-        leaders(of: election, isNilWithoutContact: false)
-    }
-
-    /// Yields the leaders of an election like ``leaders(of:)``, and can also report a loss of contact.
     /// - Parameter isNilWithoutContact: reports no leader, rather than the last one, while the client has lost contact
     ///   with the cluster.
-    @_disfavoredOverload public func leaders(of election: ByteString, isNilWithoutContact: Bool) -> Responses<KeyValue?>
-    {
+    public func leaders(of election: ByteString, isNilWithoutContact: Bool = false) -> Responses<KeyValue?> {
         Responses(pulling: {
             var states = mirror(.prefix(election + "/"), reportsLostContact: isNilWithoutContact).makeAsyncIterator()
             var reported: KeyValue?? = .none

@@ -126,20 +126,6 @@ extension EtcdClient {
             as: type)
     }
 
-    /// The form of ``update(_:isolation:_:)`` that runs on no actor.
-    @_disfavoredOverload @discardableResult public func update(
-        _ key: ByteString, _ change: (ByteString?) async throws -> ByteString?
-    ) async throws -> ByteString? {
-        try await update(key, isolation: nil, change)
-    }
-
-    /// The form of ``update(_:as:isolation:_:)`` that runs on no actor.
-    @_disfavoredOverload @discardableResult public func update<Value: Codable>(
-        _ key: ByteString, as type: Value.Type, _ change: (Value?) async throws -> Value?
-    ) async throws -> Value? {
-        try await update(key, as: type, isolation: nil, change)
-    }
-
     /// Discards the history before a revision. This affects all keys of the cluster, whatever the client's namespace.
     public func compact(before revision: Int64) async throws {
         let _: Etcdserverpb_CompactionResponse = try await call(

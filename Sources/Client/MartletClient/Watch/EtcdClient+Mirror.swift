@@ -1,11 +1,11 @@
-/// A local copy of all keys of a range at one revision, as ``EtcdClient/mirror(_:)`` yields it.
+/// A local copy of all keys of a range at one revision, as ``EtcdClient/mirror(_:reportsLostContact:)`` yields it.
 public struct MirrorState: Sendable, Equatable {
     /// The entries of the range, indexed by key.
     public fileprivate(set) var entries: [ByteString: KeyValue] = [:]
     /// The revision at which the range had these entries; 0 if the range has not been read yet.
     public fileprivate(set) var revision: Int64 = 0
-    /// The error with which the mirror lost contact with the cluster, if this state may be stale. Only
-    /// ``EtcdClient/mirror(_:reportsLostContact:)`` sets this property.
+    /// The error with which the mirror lost contact with the cluster, if this state may be stale. Only a mirror with
+    /// `reportsLostContact` sets this property.
     public fileprivate(set) var lostContact: ClientError?
 
     /// Creates a mirror state for use in a program's tests.
@@ -21,13 +21,10 @@ extension EtcdClient {
     ///
     /// The mirror reads the keys again if a compaction overtakes it or the cluster is restored. Keeping a state while
     /// the next one is produced costs a copy of its entries.
-    public func mirror(_ keys: KeyRange) -> Responses<MirrorState> { mirror(keys, reportsLostContact: false) }
-
-    /// Yields the keys of a range like ``mirror(_:)``, and can also report a loss of contact.
     /// - Parameter reportsLostContact: whether to yield the state again with ``MirrorState/lostContact`` set when the
     ///   mirror loses contact with the cluster, which it detects within 15 seconds by default. The property is nil
     ///   again once the mirror has reread all keys.
-    @_disfavoredOverload public func mirror(_ keys: KeyRange, reportsLostContact: Bool) -> Responses<MirrorState> {
+    public func mirror(_ keys: KeyRange, reportsLostContact: Bool = false) -> Responses<MirrorState> {
         Responses(pulling: {
             var mirror = RangeMirror(client: self, keys: keys, reportsLostContact: reportsLostContact)
             return { try await mirror.next() }

@@ -6,7 +6,7 @@ extension ClientTLS {
     /// - Parameter listener: the listener whose revocation list also applies to the servers that this client dials. A
     ///   dialled member takes part in the cluster just like a member that connects to us.
     package convenience init(
-        _ settings: TLSSettings, offering protocols: [String] = [], disk: any StampingDisk,
+        _ settings: TLSSettings, offering protocols: [String] = [], disk: any Disk,
         system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
@@ -18,7 +18,7 @@ extension ClientTLS {
 }
 
 extension SystemAuthorities {
-    package convenience init(disk: any StampingDisk, environment: [String: String] = [:]) {
+    package convenience init(disk: any Disk, environment: [String: String] = [:]) {
         self.init(files: TLSFileSource(disk), environment: environment)
     }
 }

@@ -38,7 +38,7 @@ package final class ServerTLS: Sendable {
     ///   - names: the DNS resolver for checking clients' certificates against their addresses.
     /// - Throws: when the settings or the files cannot be used.
     package init(
-        _ settings: TLSSettings, offering protocols: [String], disk: any StampingDisk,
+        _ settings: TLSSettings, offering protocols: [String], disk: any Disk,
         system: SystemAuthorities? = nil, names: NameService = .system, logger: Logger,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {

@@ -2,7 +2,7 @@ internal import MartletPOSIX
 package import Platform
 
 /// The file operations with which certificates, keys and revocation lists are read. The files can be the system's,
-/// those of a `StampingDisk`, or bytes in memory.
+/// those of a `Disk`, or bytes in memory.
 package struct TLSFileSource: Sendable {
     package static let system: TLSFileSource = TLSFileSource { _ in nil }
 
@@ -23,7 +23,7 @@ package struct TLSFileSource: Sendable {
         list = { path throws(DiskError) in try SystemFiles.list(path) }
     }
 
-    package init(_ disk: any StampingDisk) {
+    package init(_ disk: any Disk) {
         read = { (path, limit) throws(DiskError) in try disk.contents(of: path, limit: limit) }
         stamp = { path throws(DiskError) in try disk.stamp(path) }
         list = { path throws(DiskError) in try disk.list(path) }

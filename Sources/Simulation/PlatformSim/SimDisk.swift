@@ -198,3 +198,10 @@ package final class SimDisk: Disk {
         return nil
     }
 }
+
+extension SimDisk {
+    /// Always fails, because simulated files have no times. Only TLS asks for stamps, and it is not simulated.
+    package func stamp(_ path: String) throws(DiskError) -> FileStamp {
+        throw DiskError(.system(errno: 95, text: "operation not supported"), operation: "stat", path: path)
+    }
+}

@@ -19,7 +19,7 @@ package struct Scrub: Sendable {
     package mutating func step(in database: Database, bytes: Int) throws(BoltError) -> Bool {
         let transaction: ReadTransaction = try database.beginRead(named: "scrub")
         defer { transaction.close() }
-        let uncached: (any UncachedReader)? = (database.file as? any UncachedFile)?.makeUncachedReader()
+        let uncached: (any UncachedReader)? = database.file.makeUncachedReader()
         let loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
             try onDisk { () throws(DiskError) in
                 if let uncached { return try uncached.read(at: offset, count: count) }

@@ -3,7 +3,7 @@
 ///
 /// Only the tail changes. The pieces before it are sealed, and any thread may keep and read them.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
-@usableFromInline package struct GatheredBytes: Sendable {
+public struct GatheredBytes: Sendable {
     @usableFromInline struct Piece: Sendable {
         @usableFromInline let start: Int
         @usableFromInline let bytes: ArraySlice<UInt8>

@@ -1,3 +1,5 @@
+public import Base
+
 /// The file system calls that Martlet uses. `PlatformLinux` implements them with the kernel, `PlatformSim` in memory
 /// with faults.
 ///
@@ -24,11 +26,23 @@ public protocol Disk: Sendable {
     func syncDirectory(_ path: String) throws(DiskError)
     /// Whether the directory's file system is known to replace an open file in one step, and to have advisory locks.
     func isLocal(_ directory: String) -> Bool
+    /// Returns the stamp of the file at `path`, which shows whether another process has replaced it. Follows symbolic
+    /// links.
+    func stamp(_ path: String) throws(DiskError) -> FileStamp
+    /// Returns the first `limit` bytes of a file that a user has named. On a real disk that file may be a pipe.
+    func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8]
 }
 
 extension Disk {
     /// The default implementation: false, which is safe on every file system.
     public func isLocal(_ directory: String) -> Bool { false }
+
+    /// The default implementation, which reads only regular files.
+    public func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8] {
+        let file: any DiskFile = try open(path, .read)
+        defer { try? file.close() }
+        return try file.read(at: 0, count: limit)
+    }
 }
 
 /// The directory that holds `path`.
@@ -64,6 +78,11 @@ public protocol DiskFile: AnyObject, Sendable {
     func read(at offset: Int64, count: Int, into output: inout OutputRawSpan) throws(DiskError)
     /// Writes all of `bytes` at `offset`, growing the file if needed.
     func write(_ bytes: RawSpan, at offset: Int64) throws(DiskError)
+    /// Writes all pieces at `offset` in one call, with the same contract as ``write(_:at:)``.
+    func write(pieces: GatheredBytes, at offset: Int64) throws(DiskError)
+    /// Returns a reader that bypasses the page cache, or nil if the file system does not support that. Reading through
+    /// the page cache would hide data that the device has lost.
+    func makeUncachedReader() -> (any UncachedReader)?
     /// Returns a writer that appends to this file more cheaply than `write`, or nil if there is none. It is meant for
     /// the WAL.
     func makeAppender() -> (any DiskAppender)?
@@ -98,6 +117,7 @@ public protocol DiskFile: AnyObject, Sendable {
 extension DiskFile {
     public func releaseCache(upTo end: Int64) {}
     public func makeAppender() -> (any DiskAppender)? { nil }
+    public func makeUncachedReader() -> (any UncachedReader)? { nil }
     public var isOrphan: Bool { false }
 }
 
@@ -113,6 +133,8 @@ public protocol DiskAppender: AnyObject {
     /// - Returns: false, with nothing written, if the caller should use `DiskFile.write` instead.
     /// - Throws: the errors of `DiskFile.write`; a part of the bytes may have been written.
     func append(_ bytes: RawSpan, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
+    /// Appends all pieces at `offset` in one call, with the same contract as ``append(_:at:limit:)``.
+    func append(pieces: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool
 }
 
 extension DiskFile {

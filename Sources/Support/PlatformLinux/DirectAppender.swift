@@ -7,7 +7,7 @@ internal import Platform
 /// Writing through the page cache would write whole pages. The zeros are needed because the first write to a block that
 /// is only reserved changes the file's extents, so that the sync would also commit the file system's journal. See
 /// docs/internals/storage.md, "Writes of the log".
-final class DirectAppender: GatheringAppender {
+final class DirectAppender: DiskAppender {
     /// The longest write that uses `O_DIRECT`. A longer write gains too little to justify a larger buffer.
     private static let longestWrite: Int = 1 << 20
     /// The mean write size below which the appender zero-fills ahead: a write that reaches unwritten blocks fills them

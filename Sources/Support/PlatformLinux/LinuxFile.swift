@@ -8,7 +8,7 @@ internal import Synchronization
 ///
 /// Any thread may close the file while others are inside a call: `uses` counts the calls, and the last one closes the
 /// descriptor, so that no call can reach another file under a reused number.
-final class LinuxFile: GatheringFile, UncachedFile {
+final class LinuxFile: DiskFile {
     let path: String
     private let descriptor: Int32
     /// The number of running calls, plus `closedMark` once the file is closed.

@@ -51,7 +51,7 @@ extension ReloadRetryTests {
 }
 
 /// Opens no file for a while, although none has changed: as when the process is out of descriptors.
-private final class RefusingDisk: StampingDisk {
+private final class RefusingDisk: Disk {
     let refuses = Atomic(false)
     let opensOnEventLoops = Atomic(0)
     private let disk = LinuxDisk()

@@ -39,6 +39,17 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
+    /// Forwards lease requests to the leader: through its tunnel if it has one, and otherwise on etcd's routes.
+    func forward(_ requests: [ForwardedLeaseRequest]) {
+        for request in requests {
+            if let leader = peer(request.leader), leader.takesCalls {
+                leader.tunnel.send(request)
+            } else {
+                forwardOverHTTP(request)
+            }
+        }
+    }
+
     /// Forwards a lease request to the leader over etcd's HTTP route.
     func forwardOverHTTP(_ forwarded: ForwardedLeaseRequest) {
         guard let leader = peer(forwarded.leader) else { return retry([forwarded]) }

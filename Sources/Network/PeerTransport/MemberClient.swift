@@ -38,23 +38,6 @@ final class MemberClient {
         submit(requests.enumerated().map { index, lease in request(.lease(lease), deadline) { finish(index, $0) } })
     }
 
-    /// Submits renewals together, so that they share a read index.
-    /// - Parameter finish: called once, on the event loop, as soon as the member's first responses have arrived. The
-    ///   result is nil for a renewal that waits for a log entry, such as its lease's revocation, so that it does not
-    ///   delay the others.
-    func renew(_ leases: [LeaseID], finish: @escaping ([Result<[UInt8], EtcdError>?]) -> Void) {
-        var results = [Result<[UInt8], EtcdError>?](repeating: nil, count: leases.count)
-        var isAnswered = false
-        let deadline = core.now() + Self.leaseTimeout
-        let requests = leases.enumerated().map { [eventLoop = core.eventLoop] index, lease in
-            request(.lease(LeaseRequest(.keepAlive, of: lease, isForwarded: true)), deadline) { result in
-                results[index] = result
-                if !exchange(&isAnswered, with: true) { eventLoop.assumeIsolated().execute { finish(results) } }
-            }
-        }
-        submit(requests)
-    }
-
     /// How long a forwarded lease request may wait for this member to apply the entries that were committed when it
     /// arrived.
     private static let leaseTimeout: Duration = .seconds(1)

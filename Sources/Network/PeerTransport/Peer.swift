@@ -35,7 +35,6 @@ final class Peer {
     /// Snapshots that are being sent to this peer.
     var snapshots: [SnapshotSender] = []
     var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
-    var renewalBatches: Int = 0
     let tunnel: CallTunnel
     /// The HTTP connections for forwarded calls that the tunnel does not carry.
     private(set) lazy var connections: ConnectionPool = ConnectionPool(

@@ -89,7 +89,6 @@ final class PeerEndpoints {
         case .divergence: divergence(head, respond)
         case .downgradeEnabled: downgradeEnabled(respond)
         case .leases, .leasesInternal: lease(route, head, body, respond)
-        case .renewals: renewals(body, respond)
         case .pipeline, .stream, .snapshot, .database: preconditionFailure("\(route) has its own handler")
         }
     }

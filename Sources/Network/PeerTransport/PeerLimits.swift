@@ -41,17 +41,12 @@ package enum PeerLimits {
     /// Once this many single lease requests are in flight to a leader, each client is limited to one at a time. The
     /// requests of all followers together must leave headroom in the leader's ``connections``.
     package static let leaseRequests: Int = connections / 8
-    /// The maximum number of renewal batches in flight to a leader. Each takes a connection, and keeps it for as long
-    /// as the leader hangs.
-    static let renewalBatches: Int = connections / 16
     /// The maximum number of concurrent dials to one peer for forwarded calls.
     static let forwardingDials: Int = 64
     /// The longest answer to a forwarded call that travels among raft's messages; a longer one is fetched over HTTP.
     package static let callAnswerBytes: Int = 1 << 10
     /// Forwarded calls and answers are sent at once when this many bytes of them are queued.
     static let callMessageBytes: Int = 16 << 10
-    /// The maximum number of lease renewals that a follower forwards in one request.
-    static let renewalsPerRequest: Int = 512
     /// The maximum number of databases that are sent at the same time to members that request them. Each transfer pins
     /// pages of the backend file.
     static let databases = 2

@@ -28,8 +28,6 @@ enum PeerRoute: Equatable {
     case database
     /// Martlet's own route that returns the member's state, for another member's console.
     case report
-    /// Martlet's own route that renews several leases in one request.
-    case renewals
 
     private static let streamPrefix = "/raft/stream/"
     private static let promotePrefix = "/members/promote/"
@@ -51,7 +49,6 @@ enum PeerRoute: Equatable {
         case "/martlet/divergence": self = .divergence
         case "/martlet/database": self = .database
         case "/martlet/report": self = .report
-        case "/martlet/renewals": self = .renewals
         default:
             if path.hasPrefix(Self.streamPrefix) {
                 self = try Self.stream(path.dropFirst(Self.streamPrefix.count))
@@ -75,7 +72,7 @@ enum PeerRoute: Equatable {
     /// The only method that the endpoint takes; nil for any.
     var method: String? {
         switch self {
-        case .pipeline, .snapshot, .promote, .divergence, .renewals: "POST"
+        case .pipeline, .snapshot, .promote, .divergence: "POST"
         case .stream, .members, .hashKV, .version, .downgradeEnabled, .database, .report: "GET"
         case .probing, .leases, .leasesInternal: nil
         }
@@ -86,7 +83,7 @@ enum PeerRoute: Equatable {
         switch self {
         case .pipeline, .stream, .snapshot, .database: true
         case .probing, .members, .promote, .hashKV, .version, .downgradeEnabled, .leases, .leasesInternal,
-            .divergence, .report, .renewals:
+            .divergence, .report:
             false
         }
     }

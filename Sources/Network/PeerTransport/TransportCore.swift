@@ -44,8 +44,6 @@ final class TransportCore {
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private(set) var probes: PeerProbes?
     let idleConnections: IdleConnections
-    /// The lease requests that were forwarded in this iteration of the event loop and have not been sent yet.
-    var leaseRequests: [ForwardedLeaseRequest] = []
     private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
     private var receivedDatabases = 0
     /// The memory budget for posted messages and snapshot envelopes that are still arriving.

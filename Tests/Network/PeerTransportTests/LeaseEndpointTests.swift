@@ -39,7 +39,7 @@ import Testing
     }
 
     @Test func renewalsShareAConnection() async throws {
-        let leader = try await leaderWithoutBatches()
+        let leader = try await RoguePeer(Self.leaderWithoutTunnel)
         let follower = try await follower(of: leader)
         for number in 1...100 as ClosedRange<UInt64> {
             follower.transport.send(renewal(number))
@@ -62,7 +62,7 @@ import Testing
     @Test func aBurstOpensFewConnections() async throws {
         let time = Array("HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\n".utf8) + [0x0a, 6, 0x10, 56, 0x18, 4, 0x20, 5]
         let leader = try await RoguePeer {
-            $0.contains("/leases/internal") ? .answer(time, hangsUp: false) : Self.olderMartlet($0)
+            $0.contains("/leases/internal") ? .answer(time, hangsUp: false) : Self.leaderWithoutTunnel($0)
         }
         let follower = try await follower(of: leader)
         follower.transport.send(burst())
@@ -129,16 +129,14 @@ import Testing
         return (a, b)
     }
 
-    @Test(arguments: [2, 512, 513, 1300]) func renewalsTravelTogether(count: Int) async throws {
+    @Test(arguments: [2, 513]) func aFollowerWithoutStreamsGetsItsRenewalsThrough(count: Int) async throws {
         let (a, b) = try await pair()
         let kinds: [(lease: Int64, answer: LeaseResponse?)] = [
-            (56, .alive(5)), (55, nil), (58, nil), (0, .notFound), (.min, .notFound), (.max, .notFound),
+            (56, .alive(5)), (1, .notFound), (.min, .notFound), (.max, .notFound),
         ]
         var random = SeededGenerator(seed: UInt64(count))
         let asked = (0..<count).compactMap { _ in kinds.randomElement(using: &random) }
         #expect(await renew(asked.map(\.lease), from: a, at: b) == asked.map(\.answer))
-        let submissions = b.host.submissions.load(ordering: .relaxed)
-        #expect(submissions == (count + 511) / 512)
         await a.stop()
         await b.stop()
     }
@@ -150,7 +148,7 @@ import Testing
         await b.stop()
     }
 
-    @Test func aLostBatchIsReported() async throws {
+    @Test func lostRenewalsAreReported() async throws {
         let (a, b) = try await pair()
         await b.stop()
         #expect(await renew([56, 57], from: a, at: b) == [nil, nil])
@@ -177,50 +175,16 @@ import Testing
     private static let alive = RoguePeer.Reaction.answer(
         Array("HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\n".utf8) + [0x10, 56, 0x18, 5], hangsUp: false)
 
-    @Sendable private static func olderMartlet(_ line: String) -> RoguePeer.Reaction {
+    @Sendable private static func leaderWithoutTunnel(_ line: String) -> RoguePeer.Reaction {
         if line.contains("/leases") { return alive }
         let probed = Array("HTTP/1.1 200 OK\r\nX-Martlet-Effects: 1\r\nContent-Length: 0\r\n\r\n".utf8)
         return line.contains("/raft/probing") ? .answer(probed, hangsUp: false) : .silence
     }
 
-    private func leaderWithoutBatches() async throws -> RoguePeer {
-        let missing = Array("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n".utf8)
-        return try await RoguePeer { line in
-            line.contains("/martlet/renewals") ? .answer(missing, hangsUp: false) : Self.olderMartlet(line)
-        }
-    }
-
-    @Test func aLeaderWithoutBatchesIsAskedAsEtcdAsks() async throws {
-        let leader = try await leaderWithoutBatches()
-        let follower = try await follower(of: leader)
-        follower.transport.send(renewal(1))
-        #expect(await becomesTrue { follower.host.leaseAnswers == [.alive(5)] })
-        #expect(leader.count("/martlet/renewals") == 1)
-        await follower.stop()
-        try await leader.stop()
-    }
-
-    @Test func hangingBatchesAreBounded() async throws {
-        let leader = try await RoguePeer(Self.olderMartlet)
-        let follower = try await follower(of: leader)
-        for number in 1...100 as ClosedRange<UInt64> {
-            follower.transport.send(renewal(number))
-            // A trip through the event loop, so that the next renewal is in another batch.
-            for _ in 1...2 { _ = await follower.statistics() }
-        }
-        #expect(await becomesTrue { leader.count("/martlet/renewals") + leader.count("/leases") == 100 })
-        let timedOut = follower.host.leaseAnswers.count { $0 == nil }
-        #expect((64...64 + timedOut).contains(leader.count("/martlet/renewals")))
-        await follower.stop()
-        try await leader.stop()
-    }
-
-    @Test func aBadBatchIsRefused() async throws {
+    /// A follower of 0.5.0 tries this route until its streams are open, and uses etcd's after any status but 200.
+    @Test func theBatchRouteOfEarlierReleasesIsNotFound() async throws {
         let peer = try await TestPeer(1)
-        for body: [UInt8] in [[], [8], [10, 9, 56], [UInt8](repeating: 8, count: 2 * 513)] {
-            #expect(try post("/martlet/renewals", body, to: peer).hasPrefix("HTTP/1.1 400 "))
-        }
-        #expect(try post("/martlet/renewals", [10, 2, 56, 57], to: peer).hasSuffix("\r\n\u{8}\u{5}\u{8}\u{5}"))
+        #expect(try post("/martlet/renewals", [10, 2, 56, 57], to: peer).hasPrefix("HTTP/1.1 404 "))
         await peer.stop()
     }
 }

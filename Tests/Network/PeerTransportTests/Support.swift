@@ -25,7 +25,6 @@ import Testing
 final class FakeHost: PeerHost {
     private let reports = Mutex<[PeerReport]>([])
     private let takes = Mutex(true)
-    let submissions = Atomic(0)
     static let longKey = [UInt8](repeating: 107, count: 100_000)
     let members: [MemberStatistics.Member]
 
@@ -46,7 +45,6 @@ final class FakeHost: PeerHost {
     }
 
     func submit(_ requests: [ClientRequest], sink: any ResponseSink) -> Bool {
-        submissions.add(1, ordering: .relaxed)
         var batch = ResponseBatch()
         for request in requests {
             switch request.body {

@@ -293,7 +293,7 @@ import Testing
 
     private static let peerPaths = [
         "/raft", "/raft", "/raft/snapshot", "/raft/probing", "/raft/stream/message/2", "/raft/stream/msgapp/2",
-        "/members", "/version", "/leases", "/leases/internal", "/martlet/renewals", "/members/hashkv",
+        "/members", "/version", "/leases", "/leases/internal", "/members/hashkv",
         "/members/promote/7",
         "/downgrade/enabled",
     ]

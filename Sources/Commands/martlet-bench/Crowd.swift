@@ -1,55 +1,11 @@
-internal import ArgumentParser
 internal import MartletEtcdProto
-internal import MartletPlatformLinux
 internal import NIOCore
 internal import NIOPosix
 
-extension MartletBench {
-    /// Measures how long many clients that connect at once wait for their first response.
-    ///
-    /// The clients do as little work as possible, so that the server dominates the measurement: each sends its whole
-    /// request as soon as its connection is open, and reads until its call has ended.
-    struct Reconnect: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            abstract: "Measures how long many clients that connect at the same time wait for their first response.")
-
-        @OptionGroup var server: ServerOptions
-
-        @Option(help: "Number of clients, each with its own connection.")
-        var clients = 3000
-
-        @Option(help: "Number of rounds; all clients connect in each.")
-        var rounds = 5
-
-        @Option(help: "Maximum duration of a round in seconds.")
-        var limit = 60
-
-        func validate() throws {
-            guard clients > 0, rounds > 0, limit > 0 else {
-                throw ValidationError("--clients, --rounds and --limit must be positive")
-            }
-        }
-
-        func run() async throws {
-            OpenFileLimit.raise()
-            let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-            let crowd = Crowd(
-                address: try SocketAddress.makeAddressResolvingHost(server.host, port: server.port),
-                secure: try server.secure(), limit: .seconds(Int64(limit)), loop: group.next())
-            for round in 1...rounds {
-                let waits = try await crowd.connect(clients).map { Double($0.nanoseconds) / 1e6 }.sorted()
-                let median = waits[waits.count / 2]
-                let tail = waits[waits.count * 99 / 100]
-                print(
-                    "round \(round): \(clients) clients answered after \(Int(waits[waits.count - 1].rounded())) ms;",
-                    "median \(Int(median.rounded())) ms, 99 % \(Int(tail.rounded())) ms")
-            }
-            try await group.shutdownGracefully()
-        }
-    }
-}
-
 /// Connects many clients at the same time on one event loop, and measures how long each waits for a response.
+///
+/// The clients do as little work as possible, so that the server dominates the measurement: each sends its whole
+/// request as soon as its connection is open, and reads until its call has ended.
 struct Crowd: Sendable {
     var address: SocketAddress
     var secure: (@Sendable (any Channel) throws -> Void)?

@@ -1,54 +1,21 @@
-internal import ArgumentParser
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 internal import NIOPosix
 
-extension MartletBench {
-    /// Sends puts at a constant rate to the endpoints in turn, independent of the results of earlier ones, so that the
-    /// result depends on the cluster and not on a client's retries.
-    struct Outage: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(
-            abstract: "Measures the longest time without an acknowledged put while members fail.")
-
-        @Option(help: "Client addresses of all members, host:port, comma-separated.")
-        var endpoints: String
-
-        @Option(help: "Interval between puts in milliseconds.")
-        var interval = 5
-
-        @Option(help: "Maximum duration in seconds.")
-        var seconds = 15
-
-        @Option(help: "End after a gap of at least this many milliseconds, when puts are acknowledged again.")
-        var gap = 300
-
-        func run() async throws {
-            let addresses = try endpoints.split(separator: ",").map { endpoint in
-                guard let colon = endpoint.lastIndex(of: ":"), let port = Int(endpoint[colon...].dropFirst()) else {
-                    throw ValidationError("--endpoints must be host:port,…, got \(endpoint)")
-                }
-                return (host: String(endpoint[..<colon]), port: port)
-            }
-            guard !addresses.isEmpty, interval > 0, seconds > 0, gap > 0 else {
-                throw ValidationError("--endpoints, --interval, --seconds and --gap must not be empty or zero")
-            }
-            let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-            let result = try await OutageRun.measure(
-                addresses, loop: group.next(), interval: interval, seconds: seconds, gap: gap
-            ).get()
-            print("longest time without an acknowledged put: \(result.longest) ms; \(result.acknowledged) acknowledged")
-            try await group.shutdownGracefully()
-        }
-    }
-}
-
-/// The state of a running measurement, confined to one event loop.
+/// Measures the longest time without an acknowledged put while members fail. It is confined to one event loop.
+///
+/// It sends puts at a constant rate to the endpoints in turn, independent of the results of earlier ones, so that the
+/// result depends on the cluster and not on a client's retries.
 final class OutageRun {
     struct Result: Sendable {
         /// The longest time without an acknowledged put, in milliseconds.
         var longest: Int64
-        var acknowledged: Int
+    }
+
+    /// The error of a run in which no put was acknowledged, so that there is no gap to measure.
+    struct NoAcknowledgement: Error, CustomStringConvertible {
+        var description: String { "the cluster has not acknowledged any put" }
     }
 
     /// The run ends when puts have been acknowledged for this long after the gap.
@@ -64,7 +31,6 @@ final class OutageRun {
     private var connections: [GRPCClientConnection?]
     private var isConnecting: [Bool]
     private var number = 0
-    private var acknowledged = 0
     private var last: NIODeadline?
     private var longest = TimeAmount.zero
     private var recovered: NIODeadline?
@@ -119,7 +85,6 @@ final class OutageRun {
     }
 
     private func acknowledge(_ now: NIODeadline) {
-        acknowledged += 1
         if let last {
             longest = max(longest, now - last)
             if now - last >= gap { recovered = now }
@@ -140,9 +105,10 @@ final class OutageRun {
     }
 
     private func finish(_ now: NIODeadline) {
-        // An outage at the end of the run counts with its duration so far.
-        if let last { longest = max(longest, now - last) }
         for connection in connections { _ = connection?.close() }
-        done.succeed(Result(longest: longest.nanoseconds / 1_000_000, acknowledged: acknowledged))
+        guard let last else { return done.fail(NoAcknowledgement()) }
+        // An outage at the end of the run counts with its duration so far.
+        longest = max(longest, now - last)
+        done.succeed(Result(longest: longest.nanoseconds / 1_000_000))
     }
 }

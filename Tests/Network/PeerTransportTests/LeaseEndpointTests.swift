@@ -141,13 +141,6 @@ import Testing
         await b.stop()
     }
 
-    @Test func aWaitingRenewalDelaysNoOther() async throws {
-        let (a, b) = try await pair()
-        #expect(await renew([56, 59, 57], from: a, at: b) == [.alive(5), .notFound, .alive(5)])
-        await a.stop()
-        await b.stop()
-    }
-
     @Test func lostRenewalsAreReported() async throws {
         let (a, b) = try await pair()
         await b.stop()

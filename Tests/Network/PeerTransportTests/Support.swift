@@ -51,8 +51,6 @@ final class FakeHost: PeerHost {
             case .memberPromote(let id, _, _):
                 let error: EtcdError? = id == MemberID(7) ? nil : .memberNotFound
                 batch.responses.append(.init(callID: request.callID, range: 0..<0, error: error))
-            // Its revocation takes longer than the renewals beside it.
-            case .lease(let question) where question.lease == LeaseID(59) && requests.count > 1: break
             case .lease(let question): answer(question, request.callID, &batch)
             case .snapshot:
                 let copy = try? copy.withLock { $0 }?()

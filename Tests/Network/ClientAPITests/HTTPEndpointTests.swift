@@ -125,10 +125,6 @@ import Testing
         #expect(try answer("/readyz", [:], [:]) == "ok\n")
         #expect(try answer(path, [3: "{}"], [3: "{}"]).contains("no report from the leader"))
         #expect(try answer(path, leader(hearing: 5), [2: #"{"leader":null}"#]).contains("no report from the leader"))
-        for (match, isReady) in [(8, true), (9, false)] {
-            let old: [UInt64: String] = [2: #"{"leader":"2","committed":"9","matches":{"3":"\#(match)"}}"#]
-            #expect(try (answer(path, old, old) == "ok\n") == isReady)
-        }
     }
 
     @Test func health() throws {

@@ -50,10 +50,7 @@ struct PeerConnectionCheck: Sendable {
             [before, after].allSatisfy({ $0["leader"]?.string == "\(member.leader)" })
         else { return "no report from the leader \(member.leader)" }
         let alive: MemberID? = silent.first { id in
-            if let bytes = after["received_bytes"] { return bytes["\(id)"] != before["received_bytes"]?["\(id)"] }
-            // Martlet 0.1.0 reports no received bytes, so count a voter as alive if it keeps up with the log.
-            let match: UInt64? = after["matches"]?["\(id)"]?.string.flatMap { UInt64($0) }
-            return match ?? 0 >= before["committed"]?.string.flatMap { UInt64($0) } ?? 0
+            after["received_bytes"]?["\(id)"] != before["received_bytes"]?["\(id)"]
         }
         return alive.map { "the leader reaches member \($0), and this member does not" }
     }

@@ -361,12 +361,9 @@ transcripts: ## Run raft's transcripts alone; ARGS=--rewrite shows differences, 
 	@MARTLET_TARGETS=martlet-transcripts .ci/build $(TESTED) --product martlet-transcripts
 	@.build/debug/martlet-transcripts $(ARGS)
 
-.PHONY: symbols
-symbols: testbuild ## Compare the libraries' public symbols with the released ones
-	.ci/symbols
-
 .PHONY: docs
-docs: symbols ## The libraries' documentation in .build/docs
+docs: testbuild ## The libraries' documentation in .build/docs
+	.ci/symbols
 	for catalog in Sources/*/*/*.docc; do \
 	    name=$$(basename $$catalog .docc); \
 	    docc convert $$catalog --additional-symbol-graph-dir .build/docs/symbols/$$name --warnings-as-errors \

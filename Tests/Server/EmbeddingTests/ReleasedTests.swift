@@ -5,7 +5,7 @@ import MartletServer
 import TestSupport
 import Testing
 
-/// What earlier releases stored and served, as `Tests/Released` records it. `.ci/symbols` compares the libraries.
+/// What earlier releases stored and served, as `Tests/Released` records it.
 @Suite(.serialized) struct ReleasedTests {
     private static let folder = PackageFiles.root + "/Tests/Released"
 

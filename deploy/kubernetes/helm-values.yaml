@@ -1,5 +1,5 @@
 # Deprecated: move to Martlet's own chart. Up to 0.3.0 this file dropped a release's quota and other settings, deleted
-# the Secret with root's password, and stopped the snapshots. If you have used it, read docs/operating/upgrades.md.
+# the Secret with root's password, and stopped the snapshots. If you have used it, read docs/operating/bitnami.md.
 #
 # These values put Martlet in place of etcd in Bitnami's `etcd` chart, 11 or later. The image has neither a shell nor
 # Bitnami's scripts, so add and remove members with `martletctl member` before you change the number of replicas.
@@ -109,5 +109,5 @@ podAnnotations:
       {{- $refusals = append $refusals (print "version " .Chart.Version ": upgrade to 11 with Bitnami's image first") }}
     {{- end }}
     {{- with $refusals }}
-      {{- fail (prepend . "Martlet cannot keep these settings; see docs/operating/upgrades.md" | join "\n- ") }}
+      {{- fail (prepend . "Martlet cannot keep these settings; see docs/operating/bitnami.md" | join "\n- ") }}
     {{- end }}

@@ -18,8 +18,6 @@ package final class BackupStatus: Sendable {
         var snapshotRest: (regular: ContinuousClock.Instant, users: ContinuousClock.Instant) = (.now, .now)
         /// Whether the last attempt at a snapshot has failed.
         var hasSnapshotFailed: Bool = false
-        /// The last time at which a snapshot was stored only because the users had changed.
-        var usersSnapshotAt: ContinuousClock.Instant?
         /// Whether the last scrub (the periodic check of the local files) found no damaged or missing file. It is false
         /// before the first scrub.
         var isIntact: Bool = false

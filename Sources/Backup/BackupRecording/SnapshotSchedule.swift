@@ -119,27 +119,25 @@ struct SnapshotSchedule: Sendable {
         var waited: Duration = .zero
         var hasFailed = true
         defer { rest(after: .now - start - waited, hasFailed: hasFailed) }
-        // The first change of users in an interval gets a snapshot, since older releases read no users from mark files.
-        // For further changes only the mark file is kept, so that snapshots do not fill the disk.
+        // Within the interval, a snapshot is due only for its users. Only its mark file is kept, which holds them, so
+        // that snapshots do not fill the disk.
         let isForUsers: Bool = await recorder.snapshot != nil && isRecent(status.figures.snapshotAt)
-        let isKept: Bool = !isForUsers || !isRecent(status.figures.usersSnapshotAt)
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
         let header: BackupHeader
         do {
             header = try await mark(file, from: source, in: history, users: users ?? UsersVersion(), &waited)
-            if isKept { try await blocking { _ in try file.publish(as: header) } }
+            if !isForUsers { try await blocking { _ in try file.publish(as: header) } }
         } catch {
             file.discard()
             throw error
         }
         hasFailed = false
-        if !isKept, let link = header.name?.link {
+        if isForUsers, let link = header.name?.link {
             await recorder.marked(header.position.users, at: link)
             status.log("recorded the users at revision \(header.position.revision)")
             return try await blocking { _ in file.discard() }
         }
         await recorder.published(header)
-        if isForUsers { status.update { $0.usersSnapshotAt = start } }
         let time: String = GoDuration.format(.milliseconds(Int64((.now - start) / .milliseconds(1))))
         status.log(
             "took a snapshot at revision \(header.position.revision), of \(header.contentBytes) bytes, in \(time)")

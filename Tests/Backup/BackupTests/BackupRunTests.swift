@@ -102,7 +102,7 @@ import Testing
         }
     }
 
-    @Test func takesASnapshotWhenUsersChange() async throws {
+    @Test func recordsTheUsersWhenTheyChange() async throws {
         try await withMember { server, path in
             for line in ["user add root:a", "user grant-role root root", "user add guest:b", "auth enable"] {
                 _ = try await server.ctl(line)
@@ -111,35 +111,34 @@ import Testing
             #expect(await refused.child.waitForEnd()?.status == 1)
             #expect(refused.log.contains("permission denied"))
             let backup = try RunningBackup(path, of: [server.endpoint], ["--user=root:a"])
-            try await backup.reach(1)
+            try await backup.claim(1)
             _ = try await server.ctl("user add late:c --user=root:a")
-            try await eventually(backup.log) { try await RunningBackup.list(path).map(\.snapshots) == [2] }
+            try await eventually(backup.log) { backup.log.contains("recorded the users") }
             let users = try await withRestored(path, on: server.program) { try await $0.ctl("user list --user=root:a") }
             #expect(users == "guest\nlate\nroot\n")
         }
     }
 
-    /// The second change in an interval stores no snapshot. Then the first one's is thinned.
+    /// A change of users stores no snapshot, but the next start does. The snapshot of the first restart is thinned.
     @Test func marksStandInForSnapshots() async throws {
         try await withMember { server, path in
             var backup = try RunningBackup(path, of: [server.endpoint], to: path + "-far")
             try await backup.claim(1, remotely: true)
             var states: [(revision: Int64, users: String, lease: Substring)] = []
-            for (user, words) in [("ann", "took a snapshot"), ("bob", "recorded the users")] {
-                let count = backup.log.ranges(of: words).count
+            for user in ["ann", "bob"] {
                 let (revision, lease) = (
                     try await put("k", into: server), try await server.ctl("lease grant 900").split(separator: " ")[1]
                 )
                 _ = try await server.ctl("user add \(user) --no-password")
-                try await eventually(backup.log) { backup.log.ranges(of: words).count > count }
+                try await eventually(backup.log) { backup.log.contains("recorded the users") }
                 states.append((revision, try await server.ctl("user list"), lease))
+                try await backup.claim(try await put("k", into: server), remotely: true)
+                #expect(try files("snapshot-", in: path).count == states.count)
+                try await utl(["backup", "list", path + "-far", "--verify"]).succeeded()
+                await backup.kill()
+                backup = try RunningBackup(path, of: [server.endpoint], to: path + "-far")
+                try await eventually(backup.log) { backup.log.contains("took a snapshot") }
             }
-            try await backup.claim(try await put("k", into: server), remotely: true)
-            #expect(try files("snapshot-", in: path + "-far").count == 2)
-            try await utl(["backup", "list", path + "-far", "--verify"]).succeeded()
-            await backup.kill()
-            backup = try RunningBackup(path, of: [server.endpoint])
-            try await eventually(backup.log) { backup.log.contains("took a snapshot") }
             await backup.kill()
             var thinning = Thinning(keeping: 1, span: 3_600_000)
             let writer = try BackupWriter(path)

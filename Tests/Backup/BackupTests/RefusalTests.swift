@@ -41,7 +41,7 @@ import Testing
             let store = BackupLocation(directory: path).store
             let earlier = try store.list()
             _ = try await server.ctl("user delete gone")
-            try await eventually { try files("snapshot-", in: path).count == 2 }
+            try await eventually(backup.log) { backup.log.contains("recorded the users") }
             await backup.kill()
             for file in try store.list() where BackupName.parse(path: file) != nil && !earlier.contains(file) {
                 try store.remove(file)

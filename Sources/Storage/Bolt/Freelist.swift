@@ -27,6 +27,11 @@ struct Freelist: Sendable {
     /// The length of a run that a search has failed to find. Requests for at least this many consecutive pages fail
     /// without another search.
     private var missingRun = Int.max
+    /// For each short length, a page before which no free run of that length begins. Without it each search would pass
+    /// all shorter runs again.
+    private var searchStarts: [UInt64] = Array(repeating: 0, count: Tree.maxSharedPages + 1)
+    /// The lowest page that has become free since `searchStarts` was updated.
+    private var lowestInserted: UInt64?
 
     /// Whether the counters match the stored pages, and neither `firstWord` nor `missingRun` hides a free page.
     /// - Complexity: O(pages).
@@ -34,7 +39,7 @@ struct Freelist: Sendable {
         freeCount == words.reduce(0) { $0 + $1.nonzeroBitCount }
             && pendingCount == pending.reduce(0) { $0 + $1.count }
             && words.prefix(firstWord).allSatisfy { $0 == 0 }
-            && (missingRun == .max || findRun(missingRun) == nil)
+            && (missingRun == .max || findRun(missingRun, from: 0) == nil)
     }
 
     func isFree(_ page: UInt64) -> Bool {
@@ -55,6 +60,7 @@ struct Freelist: Sendable {
         }
         firstWord = min(firstWord, Int(run.start / 64))
         missingRun = .max
+        lowestInserted = min(lowestInserted ?? .max, run.start)
     }
 
     /// Whether any page before `limit` is free.
@@ -115,18 +121,25 @@ struct Freelist: Sendable {
             remove(page)
             return page
         }
-        guard let start = findRun(count) else {
+        if let inserted = lowestInserted.take() {
+            // A run that contains the inserted page may begin before it.
+            for length in searchStarts.indices {
+                searchStarts[length] = min(searchStarts[length], inserted - min(inserted, UInt64(length)))
+            }
+        }
+        guard let start = findRun(count, from: searchStarts[min(count, searchStarts.count - 1)]) else {
             missingRun = count
             return nil
         }
+        if count < searchStarts.count { searchStarts[count] = start }
         guard start + UInt64(count) <= limit else { return nil }
         for page in start..<start + UInt64(count) { remove(page) }
         return start
     }
 
-    private func findRun(_ count: Int) -> UInt64? {
+    private func findRun(_ count: Int, from page: UInt64) -> UInt64? {
         var length = 0
-        for index in firstWord..<words.count {
+        for index in min(max(firstWord, Int(page / 64)), words.count)..<words.count {
             let word = words[index]
             if word == 0 {
                 length = 0

@@ -10,6 +10,8 @@ struct VacuumStep {
     var bytes = 0
     /// The number of pages that this step has moved or joined.
     var pagesMoved = 0
+    /// The number of pages that this step has left beyond the cutoff, because the free runs before it are too short.
+    var pagesBlocked: Int = 0
     /// The key at which the walk of a tree resumes. The walk pauses at a limit, and after a leaf with nested buckets.
     var resumeKey: [UInt8]?
     /// The names of the nested buckets in the last visited leaf that are not inline, and so need a walk of their own.
@@ -110,7 +112,11 @@ extension Tree {
         // Verify first, so that damage never gets a valid checksum. A page that has no checksum is rewritten through a
         // node, which gives it one.
         guard try pages.base.verify(page.id, page.bytes) else { return try node(.page(page.id)) }
-        guard let (id, writer) = pages.allocate(count, below: page.id) else { return .page(page.id) }
+        guard let (id, writer) = pages.allocate(count, below: page.id) else {
+            step.pagesBlocked += count
+            return .page(page.id)
+        }
+        if id >= step.cutoff { step.pagesBlocked += count }
         assert(id + UInt64(count) <= page.id, "the page moves towards the end of the file")
         writer.put(page.bytes, at: 0)
         writer.put(id, at: 0)

@@ -8,7 +8,21 @@
 /// A pass begins when the file is much longer than the pages in use, or the leaves are much emptier, and pages were
 /// freed since the last pass. The work is therefore proportional to the freed pages, and terminates. The `headroom`,
 /// which the file's owner expects to fill again, counts as in use.
+///
+/// A leaf of several pages cannot move into shorter gaps. If many stay beyond the cutoff for that reason, two further
+/// passes follow: one that clears a stretch before the cutoff, and one that moves those leaves there.
 struct Vacuum: Sendable {
+    private enum Pass {
+        case ordinary
+        /// This pass has a cutoff that is lower by this number of pages.
+        case clearing(pages: Int)
+        case afterClearing
+    }
+
+    /// The kind of the running pass, or else of the next one.
+    private var pass: Pass = .ordinary
+    /// The number of pages that the running pass has had to leave beyond its cutoff.
+    private var blockedPages: Int = 0
     /// The position at which the vacuum pass resumes, or nil if no pass is running. It is either a key, or the name of
     /// a bucket followed by the position inside that bucket.
     private(set) var position: [[UInt8]]?
@@ -55,6 +69,7 @@ struct Vacuum: Sendable {
     /// - Parameter reclaimable: the number of pending pages that no reader pins, and that the next commits will free.
     func isDue(pagesInUse: Int, pageCount: UInt64, pageSize: Int, reclaimable: Int = 0) -> Bool {
         precondition(pagesInUse <= pageCount, "more pages are in use than there are")
+        guard case .ordinary = pass else { return true }
         let goal = self.goal(pagesInUse)
         let isLong =
             Int(pageCount) > goal + goal / 10 && releasedPages + reclaimable >= Vacuum.slack + pagesInUse / 16
@@ -70,9 +85,13 @@ struct Vacuum: Sendable {
     /// Begins a vacuum pass, unless one is already running.
     mutating func begin(pagesInUse: Int) {
         guard position == nil else { return }
+        // The stretch that a pass has cleared is free only when that pass has settled.
+        if case .afterClearing = pass, isSettling { return }
         precondition(pagesInUse >= Layout.firstPage, "the meta pages are always in use")
         position = []
-        cutoff = UInt64(goal(pagesInUse))
+        let cleared = if case .clearing(let pages) = pass { pages } else { 0 }
+        cutoff = UInt64(max(Vacuum.slack, goal(pagesInUse) - cleared))
+        blockedPages = 0
         releasedPages = 0
         looseBytes = 0
     }
@@ -82,13 +101,21 @@ struct Vacuum: Sendable {
     ///   - position: where the pass resumes, or nil if it has ended.
     ///   - moved: the number of pages that the commit moved. Their old locations are freed although no data was
     ///     deleted, so they must not trigger another pass.
-    mutating func advance(to position: [[UInt8]]?, moved: Int) {
+    ///   - blocked: the number of pages that the commit has had to leave beyond the cutoff.
+    mutating func advance(to position: [[UInt8]]?, moved: Int, blocked: Int) {
         precondition(self.position != nil, "no sweep runs")
         precondition(moved >= 0, "a moved page would count as freed")
         self.position = position
         releasedPages -= moved
+        blockedPages += blocked
+        guard position == nil else { return }
         // The pages that the last step freed are released one commit later, and truncated by the commit after that.
-        if position == nil { commitsToSettle = 4 }
+        commitsToSettle = 4
+        switch pass {
+        case .ordinary where blockedPages > Vacuum.slack + Int(cutoff) / 16: pass = .clearing(pages: blockedPages)
+        case .clearing: pass = .afterClearing
+        case .ordinary, .afterClearing: pass = .ordinary
+        }
     }
 
     // MARK: The file's length

@@ -163,7 +163,7 @@ public final class WriteTransaction {
             visitLimit: database.options.vacuumVisits * limitScale)
         let next = try rootBucket.vacuum(from: position[...], &step)
         precondition(step.visits > 0, "a sweep without progress never ends")
-        pages.space.vacuum.advance(to: next, moved: step.pagesMoved)
+        pages.space.vacuum.advance(to: next, moved: step.pagesMoved, blocked: step.pagesBlocked)
         statistics.pagesMoved = step.pagesMoved
     }
 

@@ -33,10 +33,10 @@ import Testing
             largestSize = max(largestSize, Int(database.statistics.size))
         }
 
-        mutating func delete(percent: Int, _ random: inout SeededGenerator) throws {
+        mutating func delete(percent: Int, below end: Int = .max, _ random: inout SeededGenerator) throws {
             var run = SortedRun()
             rows.removeAll { row in
-                guard random.next(below: 100) < percent else { return false }
+                guard row.number < end, random.next(below: 100) < percent else { return false }
                 run.append(key: UInt64(row.number).bigEndianBytes)
                 return true
             }
@@ -70,6 +70,18 @@ import Testing
         let tx = try store.database.beginWrite()
         try tx.deleteSorted(run, in: bytes("key"))
         #expect(try tx.commit().pagesWritten < 10)
+    }
+
+    @Test(arguments: [50, 67]) func longLeavesMoveAlthoughOnlySinglePagesWereFreed(percent: Int) throws {
+        var random = SeededGenerator(seed: 3)
+        var store = try Store()
+        for _ in 0..<10 { try store.append(Array(repeating: 3_900, count: 200)) }
+        for _ in 0..<10 { try store.append(Array(repeating: 2_110, count: 200)) }
+        try store.delete(percent: percent, below: 2_000, &random)
+        try store.settle()
+        let figures = store.database.statistics
+        #expect(Double(figures.size) < Double(figures.bytesInUse) * 1.2, "\(figures)")
+        #expect(try store.database.check() == [])
     }
 
     /// Leaves of several pages need consecutive free pages, which random deletes do not leave. The vacuum must also come

@@ -37,6 +37,8 @@ struct LeaseClock: Sendable {
     /// The number of leases granted since a pass had to leave expired leases for later, or nil if the last pass left
     /// none.
     private var grantsWhileBehind: Int?
+    /// The limit on the rate of revocations that the last call of `takeDue` has set, or nil if there is none.
+    private var revocationsPerPass: Int?
     /// Until this time the former leader may still acknowledge renewals.
     private let graceEnd: Instant
     /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
@@ -182,9 +184,10 @@ struct LeaseClock: Sendable {
     // MARK: What is due
 
     /// Whether expired leases are waiting for earlier revocations, and all of those revocations have been applied.
-    var mayRevokeMore: Bool { grantsWhileBehind != nil && revocations.count == 0 }
+    var mayRevokeMore: Bool { grantsWhileBehind != nil && revocations.count == 0 && revocationsPerPass == nil }
 
-    mutating func takeDue(at now: Instant) -> DueLeases {
+    mutating func takeDue(at now: Instant, revocationsPerPass: Int?) -> DueLeases {
+        self.revocationsPerPass = revocationsPerPass
         var due = DueLeases()
         if now >= nextPass || mayRevokeMore { due.ended = takeExpired(at: now) }
         guard now >= nextPass else { return due }
@@ -201,7 +204,7 @@ struct LeaseClock: Sendable {
     /// that the backlog shrinks however fast clients grant. The grants share the log with the revocations, and so slow
     /// down.
     private mutating func takeExpired(at now: Instant) -> [LeaseID] {
-        let limit: Int = settings.revocationsAtOnce + 2 * (grantsWhileBehind ?? 0)
+        let limit: Int = min(settings.revocationsAtOnce, revocationsPerPass ?? .max) + 2 * (grantsWhileBehind ?? 0)
         grantsWhileBehind = nil
         var expired: [LeaseID] = []
         // Revocations whose proposals were lost are retried first, because they count against the limit until they are

@@ -108,7 +108,10 @@ public struct Lessor: Sendable {
     /// Returns the revocations and lease checkpoints to propose, once in `LessorLimits.passInterval` and within the
     /// limits. Expired leases beyond the limit follow as soon as the revocations before them have been applied. A
     /// proposal that is not applied in time is returned again.
-    public mutating func takeDue(at now: Instant) -> DueLeases { primary?.takeDue(at: now) ?? DueLeases() }
+    /// - Parameter revocationsPerPass: if given, the expired leases beyond this number wait for the next pass.
+    public mutating func takeDue(at now: Instant, revocationsPerPass: Int? = nil) -> DueLeases {
+        primary?.takeDue(at: now, revocationsPerPass: revocationsPerPass) ?? DueLeases()
+    }
 
     /// Records that raft has appended a lease checkpoint. The next leader may start from it, although it is not applied
     /// yet.

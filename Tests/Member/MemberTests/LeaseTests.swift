@@ -525,6 +525,18 @@ import Testing
         #expect(lasted > .milliseconds(2900) && lasted < .milliseconds(3700), "\(lasted)")
         for (earlier, later) in zip(counts, counts.dropFirst()) { #expect(later - earlier <= 500) }
     }
+
+    /// etcd commits its backend for each revocation, and refuses clients when it falls behind.
+    @Test(arguments: [false, true]) func leasesEndAtARateThatEtcdCanApply(isMartlet: Bool) throws {
+        let cluster = try started(timeouts: [1_000, 1_000, 1_000])
+        cluster[0].receive(.program(of: cluster.id(1), isMartlet: isMartlet))
+        try grantMany(cluster)
+        func revoked() -> Int { cluster[0].core.statistics().leases.revoked.asInt }
+        #expect(try cluster.run { _ in revoked() > 0 })
+        try pass(.seconds(2), cluster)
+        #expect(isMartlet ? revoked() == 1200 : revoked() <= 500, "\(revoked())")
+        #expect(try cluster.run { _ in revoked() == 1200 })
+    }
 }
 
 extension UInt64 {

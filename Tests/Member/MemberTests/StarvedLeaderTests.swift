@@ -2,6 +2,7 @@ import Base
 import ClusterSimulation
 import MartletMemberCore
 import Platform
+import Simulation
 import Testing
 
 /// Members that run for 50 ms and stand for 400, as under a limit on processor time.

@@ -6,8 +6,10 @@ struct PeerRecords {
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.
     private var versions: [MemberID: String] = [:]
-    /// The peers that run Martlet, according to their last probe. Their version alone does not tell them from etcd.
-    private var martlets: Set<MemberID> = []
+    /// Whether each peer runs Martlet, according to its last probe. Its version alone does not tell it from etcd.
+    private var runsMartlet: [MemberID: Bool] = [:]
+    /// Whether a probe has shown that some peer runs etcd.
+    private(set) var hasEtcd: Bool = false
     /// For each peer, the version about which a warning has already been logged.
     private var warned: [MemberID: String] = [:]
     /// Whether a request for the peers' versions is in flight.
@@ -30,10 +32,11 @@ struct PeerRecords {
     /// Returns a peer's server version, or nil if it has not responded yet or did not respond to the last request.
     func version(of id: MemberID) -> String? { versions[id] }
 
-    func isMartlet(_ id: MemberID) -> Bool { martlets.contains(id) }
+    func isMartlet(_ id: MemberID) -> Bool { runsMartlet[id] == true }
 
     mutating func setProgram(of id: MemberID, isMartlet: Bool) {
-        if isMartlet { martlets.insert(id) } else { martlets.remove(id) }
+        runsMartlet[id] = isMartlet
+        hasEtcd = runsMartlet.values.contains(false)
     }
 
     /// Records a warning about a member's version, and returns false if that warning has been logged before.
@@ -47,7 +50,8 @@ struct PeerRecords {
     mutating func forget(_ id: MemberID) {
         activeSince[id] = nil
         warned[id] = nil
-        martlets.remove(id)
+        runsMartlet[id] = nil
+        hasEtcd = runsMartlet.values.contains(false)
         versions[id] = nil
     }
 }

@@ -97,7 +97,7 @@ struct Leases {
     ///   event loop may leave further renewals unread.
     mutating func proposeDue(waitingReads: Int, _ context: MemberContext) {
         if waitingReads > ClientLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
-        let due = lessor.takeDue(at: context.now)
+        let due = lessor.takeDue(at: context.now, revocationsPerPass: Self.revocationsPerPass(context))
         if due.isEmpty { return }
         assert(
             !context.node.isLeader || due.ended.allSatisfy { context.applier.store.lease($0) != nil },
@@ -108,6 +108,17 @@ struct Leases {
             due.ended.map { (.leaseRevoke, InternalRequestEncoder.leaseRevoke($0)) }
                 + due.checkpoints.map { (.leaseCheckpoint, InternalRequestEncoder.leaseCheckpoint($0)) })
         if numbers != nil { for checkpoint in due.checkpoints.joined() { lessor.proposed(checkpoint) } }
+    }
+
+    /// Returns how many revocations the cluster's etcd members can apply in one pass, or nil if it has none.
+    ///
+    /// etcd commits its backend, with two syncs, for each entry that deletes anything, and refuses clients while many
+    /// entries wait. It does not report what it has applied, so this member's own disk stands in for its disk.
+    private static func revocationsPerPass(_ context: MemberContext) -> Int? {
+        guard context.peers.hasEtcd, context.node.isLeader else { return nil }
+        let syncs = context.metrics.walFsync
+        let secondsEach = max(0.005, 4 * syncs.sum / Double(max(1, syncs.count)))
+        return max(1, Int(LessorLimits.passInterval.inSeconds / secondsEach))
     }
 
     // MARK: Requests

@@ -16,11 +16,11 @@ extension EtcdClient {
         /// The timeout of a call, including all its retries. ``EtcdClient/withTimeout(_:)`` overrides it for some
         /// calls.
         public var timeout: Duration = .seconds(10)
-        /// How often the client checks that a member is alive while it waits for that member; nil disables the checks.
+        /// How often the client pings a member while it waits for that member; nil disables the pings.
         ///
-        /// Calls and watches leave a hung member after this interval plus ``keepaliveTimeout``. A call that is safe to
-        /// retry leaves sooner if there are other endpoints. Servers close connections that ping more often than every
-        /// 5 seconds.
+        /// Calls and watches give up on a hung member after this interval plus ``keepaliveTimeout``. A call that is
+        /// safe to retry gives up on it sooner if there are other endpoints. Servers close connections that ping more
+        /// often than every 5 seconds.
         public var keepaliveInterval: Duration? = .seconds(10)
         /// How long the client waits for a member to answer a keepalive check.
         public var keepaliveTimeout: Duration = .seconds(5)
@@ -43,7 +43,7 @@ extension EtcdClient {
         /// The event loops that run the connections. They must be NIOPosix's and must outlive the client. If nil, the
         /// client uses NIO's shared group.
         public var eventLoopGroup: (any EventLoopGroup)?
-        /// Replaces the name service and the forward proxy in tests.
+        /// A function that resolves host names in place of DNS, for tests. Setting it also turns off any forward proxy.
         package var resolver: (@Sendable (_ host: String) throws -> [String])?
 
         /// Creates settings without TLS and without credentials.

@@ -96,8 +96,8 @@ public struct EtcdClient: Service {
         _ method: String, _ request: some Message, as kind: CallKind, limit: Duration? = nil,
         receive: @escaping @Sendable (Response) async throws -> Void
     ) async throws {
-        // A local stream gets a timeout for each response, because a member whose disk hangs still answers pings. Other
-        // kinds of streams may legitimately be quiet.
+        // A stream of the kind `.local`, such as a snapshot, gets a timeout for each response, because a member whose
+        // disk hangs still answers pings. Other kinds of streams may legitimately be quiet.
         let settings = connections.configuration
         let wait =
             kind == .local ? settings.keepaliveInterval.map { $0.bounded + settings.keepaliveTimeout.bounded } : nil

@@ -77,8 +77,8 @@ package struct BackupTargetOptions: ParsableArguments {
         }
     }
 
-    /// Returns this process's command line, without passwords, and with the flags in `target` replacing the given
-    /// target or revision bump.
+    /// Returns this process's command line without passwords, for suggesting another restore. The flags in `target`
+    /// replace the original flags that chose the state to restore or the revision bump.
     private static func command(with target: String) -> String {
         var replaced: [String] = ["--user", "--password", "--auth-jwt-token"]
         if target.contains("--revision") { replaced += ["--history", "--revision", "--time"] }

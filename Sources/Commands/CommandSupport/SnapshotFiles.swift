@@ -34,7 +34,8 @@ package struct RestoreOptions: ParsableArguments {
     package var skipHashCheck: Bool = false
     @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
     package var bumpRevision: UInt64?
-    /// A hidden option for the Helm chart's restore job, which sets `Restore.bumpTarget`.
+    /// A hidden option for the Helm chart's restore job: the revision to bump the restored data to, if it exceeds both
+    /// `--bump-revision` and the snapshot's revision.
     @Option(help: .private) var bumpTarget: Int64 = 0
     @Flag(help: "Makes all earlier revisions count as compacted; goes with --bump-revision.")
     var markCompacted: Bool = false
@@ -47,8 +48,8 @@ package struct RestoreOptions: ParsableArguments {
     package init() {}
 
     /// Validates the options, and returns the restore that they describe.
-    /// - Parameter impliesMark: whether a revision bump, even one that is yet to be chosen, needs no
-    ///   `--mark-compacted`.
+    /// - Parameter impliesMark: whether a revision bump implies `--mark-compacted`, so that the flag may be omitted.
+    ///   This also covers a bump that the restore chooses later.
     package func settings(impliesMark: Bool = false) throws -> Restore {
         let isBumped: Bool = bumpRevision.map { $0 > 0 } ?? impliesMark
         guard markCompacted == isBumped || isBumped && impliesMark else {
@@ -73,7 +74,8 @@ package struct RestoreOptions: ParsableArguments {
         var restore: Restore = try settings()
         restore.checksVersion = true
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
-            // If the file cannot be read, such as a locked file on SMB, restoring from its path gives the better error.
+            // Only a pipe, or a file that is compressed or encrypted, is read as a stream. An unreadable file, such as
+            // a locked one on SMB, is restored by its path, which gives the better error message.
             guard StreamSource.isPipe(file[0]) || (try? Packing.ofFile(file[0])) != nil else {
                 return try restore.run(from: file[0], progress: $0)
             }

@@ -43,8 +43,8 @@ package enum Terminal {
         }
     }
 
-    /// Prints the version lines of etcd's tool. Scripts parse those lines, so Martlet's own version goes to standard
-    /// error.
+    /// Prints the version lines that etcdctl and etcdutl print. Scripts parse those lines, so Martlet's own version
+    /// goes to standard error.
     package static func printVersion(of tool: String) {
         let minor: String = Version.api.split(separator: ".").prefix(2).joined(separator: ".")
         print("\(tool) version: \(Version.api)\nAPI version: \(minor)")
@@ -68,7 +68,8 @@ package enum Terminal {
         defer { if shown != nil { OutputFile.errors.write("\r\u{1B}[K") } }
         return try body { done, total in
             let percent: Int64 = min(100, done * 100 / max(total, 1))
-            // Up to 64 MiB the work is done before the line could be read, so no progress is shown.
+            // No progress is shown for 64 MiB or less, because the work would finish before anyone could read the
+            // percentage.
             guard percent != shown, total > 64 << 20 else { return }
             shown = percent
             OutputFile.errors.write("\r\(title): \(percent) %")

@@ -3,7 +3,8 @@ internal import Base
 
 /// A command-line argument that may hold any bytes, even invalid UTF-8.
 package struct Bytes: ExpressibleByArgument, Sendable, Equatable {
-    /// Marks an argument as hexadecimal. That form carries the bytes that the parser's strings cannot hold.
+    /// The first character of an argument whose bytes follow in hexadecimal. This encoding gets invalid UTF-8 through
+    /// swift-argument-parser, which handles only strings.
     private static let mark: Unicode.Scalar = "\u{10FFFF}"
 
     package var bytes: [UInt8]

@@ -18,7 +18,7 @@ final class OutageRun {
         var description: String { "the cluster has not acknowledged any put" }
     }
 
-    /// The run ends when puts have been acknowledged for this long after the gap.
+    /// After an outage, the run ends once puts have been acknowledged again for this long.
     private static let settled = TimeAmount.milliseconds(500)
     private static let callTimeout = TimeAmount.seconds(1)
 

@@ -132,8 +132,8 @@ final class WatchRun {
         while puts.count < min(options.count, oldest + options.ahead) { send(at: .now()) }
     }
 
-    /// Sends the due puts and measures from the time at which they were due, so that a slow server does not reduce the
-    /// rate.
+    /// Sends each put at its scheduled time, so that a slow server does not reduce the rate. Latency is measured from
+    /// that time, even if the put is sent late.
     private func sendOnTime(from start: NIODeadline) {
         let interval = 1_000_000_000 / Int64(options.rate)
         while puts.count < options.count {

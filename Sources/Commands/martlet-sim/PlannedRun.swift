@@ -1,7 +1,7 @@
 import Foundation
 
-/// Describes a simulation to run: a scenario, one or more seeds, and optionally a seeded bug. Searches execute it in a
-/// child process, so that a failed assertion ends only the child.
+/// Describes a simulation to run: a scenario, one or more seeds, and optionally a deliberate bug to turn on. Commands
+/// that search for failures run it in a child process, so that a failed assertion ends only the child.
 struct PlannedRun: Sendable {
     var scenario: String
     var seed: UInt64

@@ -32,7 +32,7 @@ struct ScenarioOptions: ParsableArguments {
 }
 
 extension DecodingError {
-    /// A description of what is wrong with a scenario file that does not mention Swift's types.
+    /// Describes what is wrong with a scenario file, without mentioning Swift's types.
     fileprivate var explanation: String {
         let (context, text): (Context, String) =
             switch self {
@@ -99,8 +99,9 @@ struct Run: AsyncParsableCommand {
         options.recordsEvents = timeline != nil
         options.trace = try trace.map(openTrace).map { file in { file.print($0) } }
         if timeline != nil || history != nil, await planned.run().hasFailed {
-            // A failed assertion would end the process before the files are written. So find the time of the trace's
-            // last line in a child process, and write the files at that time too.
+            // A failed assertion would end this process before it writes the timeline and history files. So run the
+            // simulation in a child process first, to find the virtual time of its last trace line. This process then
+            // also writes the files when it reaches that time.
             let lines = await planned.run(["--trace", "-"]).output.split(separator: "\n")
             if let time = lines.reversed().lazy.compactMap(RunLog.time(of:)).first {
                 options.interim = (time, { do { try writeFiles(of: $0) } catch { Self.exit(withError: error) } })

@@ -43,9 +43,11 @@ internal import MartletServerCore
         }
     }
 
-    /// Returns the directory in which an earlier container image kept the data, if the usual relative directory does
-    /// not exist. Martlet's image of commit 24c0f6e used the directory that the current image names in
-    /// `MARTLET_FORMER_DATA_DIR`. etcd's images without a working directory resolved the path against `/`.
+    /// Returns the directory in which an earlier container image kept the member's data, if the configured directory is
+    /// relative and does not exist. There are two candidates:
+    ///
+    /// - The same path under `/`, used by those etcd images that have no working directory.
+    /// - The path in `MARTLET_FORMER_DATA_DIR`, used by Martlet's image of commit 24c0f6e.
     private static func formerDirectory(for configuration: ServerConfiguration) -> String? {
         let usual: String = configuration.resolvedDataDirectory
         guard let former = ProcessInfo.processInfo.environment["MARTLET_FORMER_DATA_DIR"], !usual.hasPrefix("/"),

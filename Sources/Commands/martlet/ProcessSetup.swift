@@ -6,8 +6,8 @@ internal import NIOPosix
 
 /// The process-wide setup that the server and the proxies do before they start their first thread.
 enum ProcessSetup {
-    /// The number of threads outside the pools: the member's own, libdispatch's, and some for DNS. See ARCHITECTURE.md,
-    /// "Threads".
+    /// The number of threads that belong to no thread pool: the member's dedicated threads, libdispatch's, and some for
+    /// DNS. See ARCHITECTURE.md, "Threads".
     private static let singleThreads: Int = 16
 
     static func apply() {

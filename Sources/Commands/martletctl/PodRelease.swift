@@ -7,7 +7,7 @@ internal import MartletCommandSupport
 /// Gives a pod access to the state of its Helm release. The chart passes that state in environment variables, which the
 /// tools of older images ignore.
 struct PodRelease {
-    /// The StatefulSet that the release wants to serve, and its number of replicas.
+    /// The StatefulSet that should serve clients according to the Helm release, and its number of replicas.
     struct DesiredState: Equatable {
         let set: String
         let replicas: Int?
@@ -25,8 +25,8 @@ struct PodRelease {
 
     var canReplaceCluster: Bool { directory != nil }
 
-    /// The desired state from the ConfigMap's files, or nil if they name no StatefulSet. A missing value neither stops
-    /// a member nor starts one that was stopped.
+    /// The StatefulSet and number of replicas that the Helm release's ConfigMap asks for, or nil if it names no
+    /// StatefulSet. A nil value neither stops a running member nor starts a stopped one.
     var desired: DesiredState? {
         func word(_ key: String) -> String? {
             guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/\(key)") else {
@@ -56,8 +56,8 @@ struct PodRelease {
         }
     }
 
-    /// Waits until the pod's member has a leader, and then records that the release has served. Failures are retried
-    /// without limit.
+    /// Waits until the pod's member has a leader. Then records in a ConfigMap that a cluster has run under this Helm
+    /// release's name. Failures are retried without limit.
     /// - Parameter settings: the client settings for fetching the member's metrics.
     func recordService(_ settings: EtcdClient.Configuration) async throws {
         guard let record = ServedRecord(variables) else { return }
@@ -76,8 +76,9 @@ struct PodRelease {
         }
     }
 
-    /// Throws if this pod runs in a copy of the release's namespace, where it must not write the release's backup. Once
-    /// the original's backup had ended, a restore would take the copy's cluster for its successor.
+    /// Throws if this pod was copied from the Helm release's namespace into another one. Such a pod must not write to
+    /// the release's backup location. If the original cluster's backup stopped, a restore would mistake the copied
+    /// cluster for the original's successor.
     static func requireOwnNamespace(toWrite location: String) throws {
         let variables = ProcessInfo.processInfo.environment
         guard let owner = variables["MARTLET_RELEASE_NAMESPACE"], owner != variables["NAMESPACE"] else { return }
@@ -94,8 +95,8 @@ struct PodRelease {
         }
     }
 
-    /// Runs as long as the parent process (the server) does, and sends it `SIGTERM` while the release names another
-    /// StatefulSet.
+    /// Runs as long as the parent process, which is the server. While the Helm release selects a StatefulSet other than
+    /// this pod's, it sends the server `SIGTERM`.
     func stopWhenReplaced(parent: pid_t) async throws {
         var hasSaid: Bool = false
         while getppid() == parent {

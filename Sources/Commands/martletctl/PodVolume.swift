@@ -32,9 +32,9 @@ struct PodVolume {
         Terminal.note("Member \(String(stored.member, radix: 16)) was removed. Its data are now in \(aside).")
     }
 
-    /// Creates and stores a random token for bootstrapping a cluster. A new token gives new IDs, so that no member of
-    /// an earlier cluster passes for a member of this one. The token is stored because a member that stops between the
-    /// creation of its WAL and the first entry needs the same IDs again.
+    /// Creates and stores a random initial cluster token. A new token gives new member and cluster IDs, so that no
+    /// member of an earlier cluster is mistaken for a member of this one. The token is stored because a member needs
+    /// the same IDs again if it stops after creating its WAL but before writing the first entry.
     func makeBootstrapToken() throws -> String {
         let token: String = "\(UInt64.random(in: 0 ... .max))"
         try write(token, to: tokenPath)
@@ -64,8 +64,8 @@ struct PodVolume {
             """)
     }
 
-    /// Stores the pod's peer URL in the volume, so that the owner of a copy is known even if its membership cannot be
-    /// read.
+    /// Stores the pod's peer URL in the volume. If the volume is later copied, the URL shows which pod the data belong
+    /// to, even if the member list in the data cannot be read.
     func recordOwner(_ pod: StatefulSetPod) {
         do {
             if try read(ownerPath, limit: Self.longestURL) != pod.peerURL { try write(pod.peerURL, to: ownerPath) }

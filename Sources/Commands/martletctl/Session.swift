@@ -14,8 +14,8 @@ final class Session: Sendable {
     let hasCommandTimeout: Bool
     /// The number of operands before `--`, or nil if there is no `--`.
     let terminator: Int?
-    /// The settings and the client, which are created on first use, so that a command checks its arguments and reads
-    /// its input before it asks for a password.
+    /// The client settings and the client. Both are created on first use, because creating them may prompt for a
+    /// password. A command can thus check its arguments and read its input before that prompt.
     private let made: Mutex<(settings: EtcdClient.Configuration, client: EtcdClient?)?> = Mutex(nil)
 
     init(_ globals: Globals, _ invocation: Invocation) throws {

@@ -2,18 +2,18 @@ internal import FoundationEssentials
 internal import MartletBackupFormat
 internal import MartletCommandSupport
 
-/// Runs a restore as the job for the Helm chart's `restore` value. The job fills the first volume of a new release, and
-/// never changes an existing release.
+/// Implements the Kubernetes job that runs when the Helm chart's `restore` value is set. The job restores a backup into
+/// the first pod's volume of a new release, and never changes an existing release.
 struct InstallRestore {
     private static let advice: String =
         "To keep the present data, remove `restore` from the values. To restore, install a release with another name"
-    /// The time, 2025-01-01, from which the clock-based revision bump counts. Revisions then fit in 14 digits for 31
-    /// years, which is all that Lua clients such as APISIX print.
+    /// The start of 2025. When a restored cluster's revision is derived from the clock, it counts from this time.
+    /// Revisions then fit in 14 digits for 31 years. Lua clients such as APISIX print no more digits than that.
     private static let epoch: Date = Date(timeIntervalSince1970: 1_735_689_600)
     private static let revisionsPerSecond: Double = 100_000
 
     private let volume: RestoreVolume
-    /// The backup to restore and the target state in it, as the release's values give them.
+    /// Which backup to restore, and to which point, as given in the Helm release's values.
     private let source: String
     private let variables: [String: String]
 
@@ -25,9 +25,10 @@ struct InstallRestore {
         self.variables = variables
     }
 
-    /// The flags that derive the restored revision from the clock, if the chart asks for that. With a fixed bump, two
-    /// restores of one source would reuse the same revisions, and clients of the first would miss writes of the second.
-    /// No record of the first restore outlives its namespace, so only the clock can order the two.
+    /// The flags that derive the restored cluster's revision from the clock, if the Helm chart asks for that. With a
+    /// fixed revision bump, two restores of one backup would reuse the same revisions. Clients of the first cluster
+    /// would then miss writes to the second. Only the clock can order the two restores, because deleting a Kubernetes
+    /// namespace deletes every record of the first.
     private var bumpFlags: [String] {
         guard variables["MARTLET_BUMP_BY_CLOCK"] != nil else { return [] }
         return ["--bump-target=\(Int64(max(0, Date().timeIntervalSince(Self.epoch)) * Self.revisionsPerSecond))"]
@@ -38,8 +39,8 @@ struct InstallRestore {
     func run(_ restore: (_ directory: String, _ flags: [String]) throws -> Void) throws {
         let hasData = try volume.hasData()
         if variables["MARTLET_STATEFUL_SET"] != nil {
-            // The release exists. That is normal with a tool that only renders the chart, and so runs this job at every
-            // sync.
+            // The Helm release is already installed. That is normal with a deployment tool that only renders the chart,
+            // because such a tool runs this restore job at every sync.
             guard hasData, variables["MARTLET_RESTORED_SOURCE"] == source else {
                 throw CommandFailure(
                     .failed, "the release exists, and a restore acts only at installation. \(Self.advice)")
@@ -51,8 +52,8 @@ struct InstallRestore {
         guard try hasData ? volume.isUnused() : variables["MARTLET_EARLIER_RELEASE"] == nil else {
             throw CommandFailure(.failed, "a cluster has run under this release's name. \(Self.advice)")
         }
-        // Refuse a backup location that is not empty. After the loss of a namespace, the same values would restore the
-        // old state again, and then back it up as the newest.
+        // Refuse to restore if the new cluster's backup location is not empty. Otherwise a reinstall with the same Helm
+        // values, after the namespace was lost, would restore the old state again and back it up as the newest.
         if let place = variables["MARTLET_BACKUP_LOCATION"],
             try !volume.options.keys.location(place).store.list().isEmpty
         {

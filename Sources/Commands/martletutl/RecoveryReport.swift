@@ -41,8 +41,8 @@ struct RecoveryReport {
         return lines.joined(separator: "\n")
     }
 
-    /// A warning that names the entries that the new cluster will lack. It is nil if the chosen survivor has every
-    /// entry that a damaged log is known to have had.
+    /// A warning that names the raft entries that the recovered cluster will lack. It is nil if the member chosen for
+    /// the recovery has every entry that any member's damaged WAL is known to have held.
     private var lack: String? {
         let losses: [LogLoss] = survivors.compactMap(\.loss).filter { ($0.last ?? $0.first) > chosen.index }
         return losses.max { $0.last ?? 0 < $1.last ?? 0 }.map {

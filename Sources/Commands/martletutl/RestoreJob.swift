@@ -3,25 +3,26 @@ internal import MartletBackupRestoring
 internal import MartletCommandSupport
 internal import MartletOperations
 
-/// Runs a restore as the job for the Helm chart's deprecated `restores` value, which replaces a release's cluster. The
-/// job may run many times. The chart selects this mode with environment variables, so that the same job also restores
-/// with an older image.
+/// Implements the Kubernetes job for the Helm chart's deprecated `restores` value, which replaces a release's cluster
+/// with a restored one. The job may run many times. The chart selects this mode with environment variables rather than
+/// flags, so that the same job also restores with an older image.
 ///
-/// 1. Data that a server has started on are never changed.
-/// 2. A restore whose cluster has run is not made a second time, because it would bring an old state back as the
+/// 1. The job never changes data that a server has started on.
+/// 2. Once a restored cluster has run, its restore is never repeated, because that would bring an old state back as the
 ///    newest.
 struct RestoreJob {
-    /// The smallest revision bump by which a restored cluster can be recognized. With such a bump, any revision in the
-    /// backup that reaches the new cluster's first revision was written by a restored cluster.
+    /// The smallest revision bump that lets a restored cluster be recognized in a backup. After such a bump, only a
+    /// restored cluster can have written revisions as high as the new cluster's first one.
     private static let distinguishingBump: UInt64 = 1_000_000_000
 
     private let number: Int
-    /// The backup to restore and the target state in it, as the release's values give them.
+    /// Which backup to restore, and to which point, as given in the Helm release's values.
     private let entry: String
-    /// The restore number of the cluster that the release runs, where 0 is the original cluster. It is nil if no
-    /// release is installed.
+    /// The number of the entry in the Helm chart's `restores` value that created the running cluster. It is 0 for the
+    /// original cluster, and nil if no release is installed.
     private let running: Int?
-    /// The restore number of the running cluster or, after `helm uninstall`, of the cluster that ran last.
+    /// The number of the entry in the Helm chart's `restores` value that created the running cluster. After
+    /// `helm uninstall`, it refers to the cluster that ran last.
     private let named: Int?
     /// The number of the last restore that has succeeded in this namespace.
     private let finished: Int
@@ -44,14 +45,14 @@ struct RestoreJob {
     private var options: RestoreOptions { volume.options }
     private var advice: String { "To restore anew, give the entry the number \(max(number, finished) + 1)" }
 
-    /// Makes the restore unless it has been made before, and throws if it would bring an old state back.
+    /// Restores the backup, unless this job has already done so. Throws if restoring would bring an old state back.
     /// - Parameter restore: runs the restore command with another data directory.
     func run(_ restore: (_ directory: String) throws -> Void) throws {
         Terminal.note(
             "warning: `restores` is deprecated: a rollback can change which data serve. See docs/operating/chart.md")
         if try volume.hasData() {
-            // Data that the release has never used are restored again: that attempt may be old, and the backup may be
-            // newer by now.
+            // If an earlier run restored data that no cluster has used, restore again. That run may have been long ago,
+            // and the backup may have newer data by now.
             guard running != number, try volume.isUnused() else { return try acceptData() }
         } else if running == number {
             return Terminal.note(
@@ -89,13 +90,13 @@ struct RestoreJob {
         Terminal.note("Restore \(number) has been made before. Its data stay as they are, and nothing is restored.")
     }
 
-    /// Returns the name of a history in the backup that the cluster of this restore, or of a later one, has written.
-    /// Returns nil if there is none.
+    /// Looks in the backup for data written by the cluster that this restore creates, or by a later restored cluster.
+    /// Returns the name of the part of the backup that holds those data, or nil if there are none.
     private func successorHistory(of made: StoredIdentity, in staging: String) throws -> String? {
         let source: BackupLocation = try options.keys.location(options.file[0])
         guard options.bumpRevision ?? 0 >= Self.distinguishingBump else {
-            // Without a large bump the chart passes a fixed cluster token, so restoring the same state gives the same
-            // cluster ID.
+            // Without a large revision bump, look for the cluster's ID instead. The Helm chart then passes a fixed
+            // cluster token, so restoring the same state always gives the same ID.
             return try BackupListing(of: source, verifying: false).stretches.last { $0.clusterID == made.cluster }?
                 .history
         }

@@ -8,7 +8,8 @@ internal import Platform
 /// The volume of a cluster's first pod, which the Helm chart's restore jobs fill. Data that have served clients are
 /// never changed.
 struct RestoreVolume {
-    /// The record that the job stores next to the restored data: the new cluster's ID, and what it was restored from.
+    /// The record that a restore job stores next to the restored data: the new cluster's ID, and the backup it came
+    /// from.
     struct RestoreRecord: Codable {
         let cluster: UInt64
         let entry: String
@@ -33,8 +34,8 @@ struct RestoreVolume {
 
     func hasData() throws -> Bool { try disk.exists(directory + "/member") }
 
-    /// Returns whether the data were restored by this job and have never had a leader. Data from `recover` do not
-    /// count, because a recovery changes the cluster ID.
+    /// Returns whether the volume holds data that a restore job wrote and that no cluster has run on yet. Data from
+    /// `martletutl recover` do not count, because a recovery changes the cluster ID.
     func isUnused() throws -> Bool {
         guard let made = try restoreRecord(), let stored = try StoredIdentity(dataDirectory: directory, on: disk) else {
             return false
@@ -58,8 +59,8 @@ struct RestoreVolume {
         try publish(staging, RestoreRecord(cluster: made.cluster, entry: entry))
     }
 
-    /// Reads the volume's restore record. Returns nil if an older job has filled the volume, or if its pod has joined a
-    /// cluster.
+    /// Reads the record that a restore job has left in the volume. Returns nil if there is none: an older version of
+    /// the job filled the volume, or the pod got its data by joining a cluster.
     func restoreRecord() throws -> RestoreRecord? {
         guard try disk.exists(recordPath) else { return nil }
         let data: Data = try Data(contentsOf: URL(filePath: recordPath))
@@ -72,8 +73,8 @@ struct RestoreVolume {
         return record
     }
 
-    /// Moves the staged data into place. The record is moved first, so that this job's data never exist without their
-    /// record.
+    /// Moves restored data from the staging directory into the data directory. `record` is moved first, so that the
+    /// data are never in place without it.
     private func publish(_ staging: String, _ record: RestoreRecord) throws {
         let bytes: [UInt8] = Array(try JSONEncoder().encode(record))
         let file: any DiskFile = try disk.open(staging + "/receipt", .truncate)

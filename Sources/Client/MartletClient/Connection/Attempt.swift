@@ -10,15 +10,15 @@ internal import Synchronization
 final class Attempt: Sendable {
     enum Stage: UInt8, AtomicRepresentable {
         case connecting
-        /// The attempt was given up before it had a stream, and will never send its request.
+        /// The client gave up on the attempt before a gRPC stream was opened. The request will never be sent.
         case abandoned
         case sent
         /// A response has been delivered to the caller.
         case delivered
     }
 
-    /// The settings with which `Monitor` watches an attempt. Only attempts that could fail over to another endpoint
-    /// have them.
+    /// The settings for detecting that an attempt is waiting on an unhealthy member. An attempt has these settings only
+    /// if its call could fail over to another endpoint.
     struct Monitoring {
         let kind: CallKind
         let probeTimeout: Duration
@@ -59,7 +59,8 @@ final class Attempt: Sendable {
         self.deadline = deadline
         maxRequestBytes = configuration.maxRequestBytes
         var options = CallOptions.defaults
-        // The transport also applies its request size limit to responses, so both limits get the response's value.
+        // grpc-swift applies its request size limit to responses too, so both of its limits are set to
+        // `maxResponseBytes`.
         options.maxRequestMessageBytes = configuration.maxResponseBytes
         options.maxResponseMessageBytes = configuration.maxResponseBytes
         self.options = options
@@ -78,8 +79,8 @@ final class Attempt: Sendable {
         isUrgent = other.isUrgent
     }
 
-    /// Whether the raft term must be fetched before this call. The monitor retries an idempotent call after an
-    /// election, and can detect an election only if it knows the earlier term.
+    /// Whether the client must fetch the raft term before it makes this call. An idempotent write is retried after an
+    /// election, and the client can detect an election only if it knows the earlier term.
     var needsTerm: Bool { monitoring?.kind == .idempotent && !monitor.knowsTerm }
 
     /// Returns the stage that the attempt has reached. An attempt that is still connecting is abandoned, so it can no
@@ -106,13 +107,15 @@ final class Attempt: Sendable {
         if monitoring != nil { monitor.end(ObjectIdentifier(self), isAbandoned: isAbandoned) }
     }
 
-    /// Tells the monitor whether this resumable stream is waiting for the response to a request.
+    /// Records whether this stream is waiting for the response to a request. If the response is overdue, the client
+    /// checks the member's health and may move the stream to another member.
     func expectResponse(_ isExpected: Bool) {
         if monitoring != nil { monitor.expectResponse(isExpected, for: ObjectIdentifier(self)) }
     }
 
     /// Sends one request and returns its response.
-    /// - Parameter hedge: keeps this exchange running if the call fails over to another member.
+    /// - Parameter hedge: keeps this request in flight if the call fails over to another member, so that whichever
+    ///   member responds first can answer the call.
     func unary<Response: Message>(_ method: String, _ request: some Message, hedge: Hedge? = nil) async throws
         -> Response
     {
@@ -155,7 +158,8 @@ final class Attempt: Sendable {
         let hedge: Hedge? = monitoring == nil ? nil : hedge
         hedge?.add(response)
         beginMonitoring { response.fail($0) }
-        // Running on the connection's event loop makes a call switch threads twice, rather than at each frame.
+        // The call runs on the connection's event loop. It then switches threads only twice, rather than at each HTTP/2
+        // frame.
         let executor: any TaskExecutor = isUrgent ? endpoint.executor.urgent : endpoint.executor
         let call = Task(executorPreference: executor) {
             // The caller may have given up before this task started.
@@ -199,7 +203,8 @@ final class Attempt: Sendable {
     private func exchange(_ method: String, _ requests: [[UInt8]], isLast: ([UInt8]) throws -> Bool) async throws
         -> [UInt8]
     {
-        // A lease renewal keeps its request stream open, because etcd's proxy cancels the call when the requests end.
+        // A lease renewal keeps the sending side of its stream open, because etcd's gRPC proxy cancels the call when
+        // that side is closed.
         let endsLate = method == Self.renewal
         let descriptor = Self.descriptor(method, endsLate ? .bidirectionalStreaming : .unary)
         let transport: Link.Transport = try await dial.client().transport

@@ -11,7 +11,8 @@ package enum CallKind: Sendable {
     case retryable
     /// A call that is safe to retry, and that a member without a leader can serve.
     case local
-    /// A call that needs no leader but may stall its member, so the monitor never moves it to a second member.
+    /// A call, such as a defragmentation, that needs no leader but may stall the member that runs it. The client never
+    /// moves such a call to a second member for being slow.
     case maintenance
 
     var needsLeader: Bool { self != .local && self != .maintenance }
@@ -26,7 +27,7 @@ struct AttemptFailure {
         case newToken
     }
 
-    /// The error message of an attempt that `Monitor` has ended in order to fail over.
+    /// The error message of an attempt that the client has ended in order to retry the call at a healthier member.
     fileprivate static let overtaken: String = "no response, while another member answers"
 
     let error: ClientError
@@ -97,8 +98,8 @@ struct AttemptFailure {
 }
 
 extension RPCError {
-    /// Whether this is a "message too large" error that names a size other than the request's `bytes`. etcd's proxy
-    /// reports an oversized response with the same text that a server uses for an oversized request.
+    /// Whether this is a "message too large" error about some message other than the request, whose size is `bytes`.
+    /// etcd's proxy uses the same text for an oversized response that a server uses for an oversized request.
     func isAboutAnotherMessage(thanOneOf bytes: Int) -> Bool {
         let answer: EtcdError? = GRPCCode(rawValue: UInt8(code.rawValue)).flatMap {
             EtcdError.recognized(code: $0, message: message)

@@ -17,7 +17,7 @@ final class CallStream: ChannelDuplexHandler {
     private var unanswered: ChannelHandlerContext?
 
     static func install(on stream: any Channel, isSecure: Bool) throws {
-        // If the `Keepalive` handler is gone, the connection has closed and will not open this stream.
+        // If the connection no longer has its `Keepalive` handler, it has closed, and this stream will never open.
         guard let connection = try? stream.parent?.pipeline.syncOperations.handler(type: Keepalive.self) else { return }
         try stream.pipeline.syncOperations.addHandler(CallStream(connection, isSecure: isSecure), position: .first)
     }
@@ -69,14 +69,15 @@ final class CallStream: ChannelDuplexHandler {
 
     func refuseIfUntaken() {
         guard connection.isDraining, let context = unanswered else { return }
-        // A stream without an ID is safe to refuse, because closing it drops its buffered frames.
+        // A stream that has no HTTP/2 ID yet cannot have reached the server, and closing it drops its buffered frames.
+        // So its call can safely be reported as refused.
         if let number, connection.mayHaveTaken(number) { return }
         let isHeldBack: Bool = number.map(connection.holdsBack) ?? false
         unanswered = nil
         context.fireChannelRead(Self.wrapInboundOut(.rstStream(.refusedStream)))
         context.fireChannelReadComplete()
-        // Only a reset makes NIO drop the frames that it holds back. Without a reset, NIO would open this closed stream
-        // when another stream ends.
+        // NIO may still be buffering this stream's first frames, and only a reset makes it drop them. Without a reset,
+        // NIO would open the closed stream as soon as another stream ends.
         if isHeldBack { context.writeAndFlush(Self.wrapOutboundOut(.rstStream(.cancel)), promise: nil) }
         context.close(promise: nil)
     }

@@ -3,7 +3,7 @@ internal import MartletEtcdProto
 internal import SwiftProtobuf
 
 extension Connections {
-    /// Runs the monitor and its probes, until it is cancelled.
+    /// Runs the health checks of members that `Monitor` requests, until the task is cancelled.
     func runMonitor() async {
         let (requests, sink) = AsyncStream<Endpoint>.makeStream()
         monitor.start { sink.yield($0) }
@@ -15,12 +15,12 @@ extension Connections {
         }
     }
 
-    /// Checks that a member serves clients, with a linearizable read and a member list. The list is needed because a
-    /// member that is installing a snapshot holds it back, as it does new watches.
+    /// Checks that a member serves clients, by making a linearizable read and requesting the member list. The read
+    /// alone is not enough: a member that is installing a raft snapshot delays member lists and new watches.
     private func probe(_ endpoint: Endpoint) async -> Monitor<Endpoint>.Answer {
         var metadata: Metadata = ["hasleader": "true"]
-        // The probe sends a token, because Martlet refuses a call without a user at once, but checks permissions only
-        // after it has caught up.
+        // The health check sends the auth token. Without a user, Martlet would refuse the read at once. With one, it
+        // first catches up with the leader, and only then checks permissions.
         let token: String? = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
         if let token { metadata.addString(token, forKey: "token") }
         let first: Attempt = Attempt(
@@ -37,7 +37,8 @@ extension Connections {
                 to: "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true },
                 Attempt(following: first))
             endpoint.hasServed()
-            // A gRPC proxy answers the member list itself and gives no term, so the read's term counts as well.
+            // A gRPC proxy answers a member list request itself, without a raft term. So the term is also taken from
+            // the range response.
             return .serves(term: max(list?.header.raftTerm ?? 0, range?.header.raftTerm ?? 0))
         } catch {
             guard let status = RPCError(ofCall: error) else { return .fails }
@@ -47,18 +48,20 @@ extension Connections {
         }
     }
 
-    /// Fetches the current raft term for the monitor, with a call that the member answers without its leader. A probe
-    /// would not do: it would wait for a pending election and return the term after that election.
+    /// Fetches the current raft term, so that the client can detect a later election. The member must answer without
+    /// its leader: a linearizable call would wait for a pending election, and return the term after that election.
     func learnTerm(before attempt: Attempt) async throws {
         let _: Etcdserverpb_MemberListResponse? = try await answer(
             to: "Cluster/MemberList", Etcdserverpb_MemberListRequest(), Attempt(following: attempt))
         if monitor.knowsTerm { return }
-        // A gRPC proxy's member list has no term. Status is only the fallback, because it may need the root role.
+        // A gRPC proxy's member list has no raft term, so ask for the status. That call is not tried first, because it
+        // may need the root role.
         let _: Etcdserverpb_StatusResponse? = try await answer(
             to: "Maintenance/Status", Etcdserverpb_StatusRequest(), Attempt(following: attempt))
     }
 
-    /// Makes one call of a probe, and throws if the failure is specific to this member.
+    /// Makes one call as part of a member's health check, and throws if the call fails for a reason specific to that
+    /// member.
     /// - Returns: the response, or nil for a refusal that any member would give.
     private func answer<Response: Message>(to method: String, _ request: some Message, _ attempt: Attempt) async throws
         -> Response?

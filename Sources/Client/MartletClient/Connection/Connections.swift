@@ -4,12 +4,13 @@ internal import Logging
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The state that all copies of an `EtcdClient` share: endpoints, tokens, the monitor and lease renewals. Calls go
-/// through `attempting`, which picks an endpoint for each attempt and decides whether to retry.
+/// The state that all copies of an `EtcdClient` share: endpoints, auth tokens, health checks and lease renewals. Calls
+/// go through `attempting`, which picks an endpoint for each attempt and decides whether to retry.
 package final class Connections: Sendable {
     private static let longestPause: Duration = .milliseconds(500)
-    /// The pause before retrying a call that failed on an old auth revision, the same as in etcd's client. There is no
-    /// backoff: the call needs a gap between two changes of users or roles, and more retries find one sooner.
+    /// The pause before retrying a call that failed on an old auth revision. etcd's client uses the same value. The
+    /// pause never grows: the call succeeds only between two changes of users or roles, and frequent retries find such
+    /// a gap sooner.
     private static let pauseAfterOldAuthRevision: Duration = .milliseconds(25)
     private static let reminderInterval: Duration = .seconds(10)
 
@@ -22,8 +23,8 @@ package final class Connections: Sendable {
     let tokens: Tokens = Tokens()
     let monitor: Monitor<Endpoint>
     let clock: any ClientClock
-    /// The executor for probes and lease renewals. It runs them on the clock's event loop, ahead of other calls and
-    /// independently of Swift's thread pool.
+    /// The executor for health checks and lease renewals. It runs them on an event loop ahead of other calls, so they
+    /// do not depend on Swift's thread pool.
     let urgent: LoopExecutor.Urgent
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger) throws {
@@ -88,13 +89,14 @@ package final class Connections: Sendable {
 
     var canLogIn: Bool { if case .password = configuration.credentials { true } else { false } }
 
-    /// Whether the client was configured with a token. A signed token carries its auth revision, so such a token cannot
-    /// recover from going stale.
+    /// Whether the client was configured with a token instead of a password. A signed token contains its auth revision,
+    /// so once it is stale, retrying with it cannot succeed.
     private var hasFixedToken: Bool { if case .token = configuration.credentials { true } else { false } }
 
     /// Runs `body` with new attempts until one succeeds, one fails permanently, or the timeout expires.
-    /// - Parameter firstLimit: the timeout of the first attempt, for a call that a member can lose while it serves
-    ///   other calls. It applies only if there are other endpoints, and doubles after each attempt that times out.
+    /// - Parameter firstLimit: a shorter timeout for the first attempt. Use it for a call that an otherwise healthy
+    ///   member may never answer. It applies only if there are other endpoints, and doubles after each attempt that
+    ///   times out.
     func attempting<Result>(
         _ kind: CallKind, within timeout: Duration, at pinned: Endpoint?, isAnonymous: Bool = false,
         firstLimit: Duration? = nil, isUrgent: Bool = false,
@@ -122,7 +124,8 @@ package final class Connections: Sendable {
             let token = isAnonymous ? nil : try await identify(&metadata, for: kind, until: deadline)
             try Task.checkCancellation()
             if last != nil, !isAnonymous { telemetry.retries.increment() }
-            // In the second half of the timeout, a very slow member is a better bet than members that refuse the call.
+            // Members that do not respond are avoided at first. In the second half of the timeout, a call that is safe
+            // to retry tries them too: a very slow member is a better bet than one that refuses the call.
             let avoidsSilent: Bool = kind == .change || deadline - .now > timeout.bounded / 2
             let endpoint: Endpoint = pinned ?? successor.take() ?? endpoints.next(avoidsSilent: avoidsSilent)
             let attempt = Attempt(
@@ -134,14 +137,15 @@ package final class Connections: Sendable {
             let verdict: AttemptFailure
             do {
                 let result = try await body(attempt)
-                // Only a call that needs a leader proves the endpoint healthy: a member without a leader, or in
-                // quarantine, answers other calls too. After a failover, the response may be another member's.
+                // Only a call that needs a leader proves the endpoint healthy. Other calls are answered even by a
+                // member that has no leader or is quarantined for divergent data. A call that has failed over proves
+                // nothing, because the response may come from another member.
                 if kind.needsLeader, !hasMoved { endpoint.hasServed() }
                 return result
             } catch {
                 if let move = error as? Monitor<Endpoint>.Move {
-                    // The probe timeout grows, so that a read that stalls its member does not stall all members in
-                    // quick succession.
+                    // The call waits longer before each further failover. Otherwise a read that stalls its member would
+                    // stall all members in quick succession.
                     successor = move.successor
                     hasMoved = true
                     probeTimeout *= 3
@@ -194,15 +198,16 @@ package final class Connections: Sendable {
         // An error that is not from gRPC comes from the caller's own code, and is passed on unchanged.
         guard let status = RPCError(ofCall: error) else { throw error }
         var verdict = AttemptFailure(status, from: endpoint.name)
-        // Without a token text, authentication was off at login, so the server checked the call against the client's
-        // certificate. A new login may succeed.
+        // A token without text means that authentication was off when the client logged in. The server then checked
+        // this call against the client's certificate, so a new login may help.
         if verdict.error.code == .permissionDenied, let token, token.text == nil { verdict.remedy = .newToken }
         if verdict.remedy == .anotherMember {
             if !endpoint.isSuspect {
                 logger.debug(
                     "avoiding an endpoint", metadata: ["endpoint": "\(endpoint.name)", "error": "\(verdict.error)"])
             }
-            // A stream that has delivered responses counts as failing only from now, not from its start.
+            // If a stream has delivered responses, its endpoint counts as failing from now on, not from the start of
+            // the stream.
             endpoint.hasFailed(callBegunAt: stage == .delivered ? .now : attempt.start, isSilent: verdict.isSilent)
             endpoints.warnIfAllFail(after: verdict.error)
             monitor.wake()

@@ -3,7 +3,7 @@ internal import NIOCore
 internal import Synchronization
 
 /// One attempt to connect to an endpoint. It looks up the endpoint's name, races the addresses against each other (RFC
-/// 8305), and keeps the link that answers first. Callers wait for the result with `client()`.
+/// 8305), and keeps the connection that answers first. Callers wait for the result with `client()`.
 final class Dial: Sendable {
     enum Outcome {
         case linked(Link, Link.Client)
@@ -51,8 +51,8 @@ final class Dial: Sendable {
         }
     }
 
-    /// Dials, and returns when the resulting link has closed. Run this on the event loop, because NIO opens a socket on
-    /// the calling thread.
+    /// Connects, and returns when the resulting connection has closed. Run this on the event loop, because NIO opens a
+    /// socket on the calling thread.
     func run() async { await withDiscardingTaskGroup { await race(in: &$0) } }
 
     /// Takes the dial out of use. Calls in flight finish, and calls that are waiting for a connection fail.
@@ -80,15 +80,15 @@ final class Dial: Sendable {
                     Self.alternating(addresses).filter { address in !open.contains { $0.address == address } }[...]
             case .found(.failure(let error)):
                 failure = failure ?? (error, false)
-                // A deleted pod's name has no DNS record until its replacement has an address, so the old addresses are
-                // stale.
+                // If the name no longer exists, stop connecting to its old addresses. In Kubernetes, a deleted pod's
+                // name has no DNS record until the replacement pod has an address.
                 if Route.isUnknownHost(error) { abortStale(&open, keeping: []) }
             case .ended(let link, let result):
                 guard open.contains(where: { $0 === link }) else { continue }
                 switch result {
                 case .success(let client): return decide(.linked(link, client))
-                // A server's error, such as a refused certificate, is more useful than a failure to reach another
-                // address, so it is kept.
+                // Keep an error that came from a server, such as a refused certificate. It is more useful than a
+                // failure to reach another address.
                 case .failure(let error): if failure?.isOfServer != true { failure = (error, link.isAccepted) }
                 }
                 open.removeAll { $0 === link }

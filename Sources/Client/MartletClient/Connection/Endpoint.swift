@@ -8,7 +8,7 @@ internal import Synchronization
 final class Endpoint: MonitoredEndpoint {
     /// The callbacks from an endpoint to its client. All endpoints of a client share them.
     struct Hooks {
-        /// Runs a dial until its link has ended.
+        /// Runs a connection attempt, and then the resulting connection until it closes.
         let run: @Sendable (Dial) -> Void
         /// Called when an established connection has been lost.
         let disconnected: @Sendable () -> Void
@@ -67,8 +67,9 @@ final class Endpoint: MonitoredEndpoint {
         dial.retire()
     }
 
-    /// Returns the dial for a call or a probe, starting a new one if needed; the endpoint never redials in the
-    /// background. During the backoff it returns the failed dial, so the call fails at once.
+    /// Returns the connection attempt that a call should use, and starts a new one if needed. The endpoint never
+    /// reconnects in the background. During the backoff after a failure, this returns the failed attempt, so the call
+    /// fails at once.
     func dialForCall() -> Dial {
         redial { state in
             state.calls += 1
@@ -129,7 +130,8 @@ final class Endpoint: MonitoredEndpoint {
         }
         if former !== current {
             hooks.run(current)
-            // Only a live link is retired: a link that the server has closed must still report the disconnection.
+            // The former connection is shut down only if it is still live. If the server has closed it, it must be left
+            // to report the disconnection.
             if former.link?.connectedSince != nil { former.retire() }
         }
         return current

@@ -51,10 +51,11 @@ final class Endpoints: Sendable {
         return members + given.filter { own in !members.contains { $0 === own } }
     }
 
-    /// Chooses the endpoint for an attempt, round-robin. The configured endpoints are the fallback when no discovered
-    /// one answers, because members may advertise addresses that the client cannot reach.
-    /// - Parameter avoidsSilent: whether to prefer endpoints that refuse calls over those that hang, when all are
-    ///   suspect, as in an election.
+    /// Chooses the endpoint for an attempt, round-robin. Endpoints from the member list are preferred. If none of them
+    /// answers, the configured endpoints are used, because members may advertise addresses that the client cannot
+    /// reach.
+    /// - Parameter avoidsSilent: whether to prefer endpoints that refuse calls over those that hang. This matters only
+    ///   when all endpoints are failing, as in an election.
     func next(avoidsSilent: Bool) -> Endpoint {
         let (turn, members) = state.withLock { state in
             state.turn = (state.turn &+ 1) & .max
@@ -68,8 +69,8 @@ final class Endpoints: Sendable {
         return usable[turn % usable.count]
     }
 
-    /// Logs one warning for each outage of all endpoints. Mirrors and locks retry without throwing, so the outage would
-    /// otherwise be invisible.
+    /// Logs one warning each time that all endpoints keep failing. Calls such as `mirror` and `withLock` retry without
+    /// throwing, so the outage would otherwise be invisible.
     func warnIfAllFail(after error: ClientError) {
         let all = self.all
         let onset: ContinuousClock.Instant = .now - Self.shortestOutage

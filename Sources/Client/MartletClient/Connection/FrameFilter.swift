@@ -51,7 +51,8 @@ package struct FrameFilter {
     private var outgoingHead: ByteBuffer = ByteBuffer()
     /// The bytes of an incoming frame that has not fully arrived.
     private var incoming: ByteBuffer = ByteBuffer()
-    /// The stream ID to put on CONTINUATION frames, so that they match the preceding HEADERS frame as NIO saw it.
+    /// The stream ID to write into CONTINUATION frames. The filter may have changed the ID of the preceding HEADERS
+    /// frame, and the two IDs must match.
     private var continued: UInt32?
     /// Whether the server does not speak HTTP/2. All bytes then pass unfiltered, and NIO reports the error.
     private var isForeign: Bool = false
@@ -120,8 +121,8 @@ package struct FrameFilter {
             answers.writeImmutableBuffer(Self.ping(data, isAnswer: true))
             return
         case .reset: guard open.remove(stream) != nil else { return }
-        // A frame on a closed stream still counts for flow control and the HPACK table. NIO accounts for it if the
-        // stream was reset recently, so the frame is relabelled with the last reset stream.
+        // A frame on a closed stream must still count for flow control and the HPACK table. NIO counts such a frame
+        // only if its stream was reset recently. So the frame gets the ID of the stream that was reset last.
         case .data, .headers: if stream != 0, !open.contains(stream) { stream = lastReset ?? stream }
         case .continuation: stream = continued ?? stream
         case .goAway where stream == 0:

@@ -44,8 +44,8 @@ extension EtcdClient.TLS {
     }
 
     #if os(Linux)
-        /// Loads TLS settings that verify certificates by Go's rules, as the server does. Operators' runbooks rely on
-        /// trusting an intermediate authority, or the server's own certificate.
+        /// Loads TLS settings that verify certificates by Go's rules, as Martlet's server does. Those rules let a
+        /// client trust an intermediate authority or the server's own certificate, which operators rely on.
         private func load(_ protocols: [String], _ logger: Logger) throws -> Handshake {
             // `TLSSettings` treats an empty path as unset, which would silently trust the system's authorities.
             guard ![trustedAuthoritiesFile, certificateFile, keyFile].contains("") else {

@@ -28,7 +28,7 @@ final class Hedge: Sendable {
         }?.succeed(response)
     }
 
-    /// Keeps an earlier attempt's exchange running until the whole call ends.
+    /// Keeps the request of an earlier attempt in flight until the whole call ends.
     func keep(_ exchange: Task<Void, Never>) { state.withLock { $0.left.append(exchange) } }
 
     func end() { for exchange in state.withLock({ $0.left }) { exchange.cancel() } }

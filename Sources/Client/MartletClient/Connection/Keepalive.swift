@@ -2,11 +2,11 @@ internal import NIOCore
 internal import NIOHTTP2
 internal import NIOSSL
 
-/// A channel handler between TLS and HTTP/2 that closes a connection when the server goes silent, when the server never
-/// sends a first frame, or when the connection has drained.
+/// A channel handler between TLS and HTTP/2 that closes dead or finished connections. It closes a connection if the
+/// server goes silent or never sends a first frame, or once the connection has drained.
 ///
-/// grpc-swift's own keepalive stops for good when the last call ends, unless it may ping without calls, for which etcd
-/// ends the connection.
+/// grpc-swift's own keepalive cannot be used. By default it stops for good when the last call ends. It can be set to
+/// ping without calls, but etcd closes a connection that does so.
 final class Keepalive: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -59,8 +59,8 @@ final class Keepalive: ChannelDuplexHandler {
         needsFlush = false
         self.context = nil
         report(.closed(firstError))
-        // grpc-swift's handler and its idle timer retain each other until `channelInactive`. NIO sends that event only
-        // after a connect has succeeded, so each refused connection would leak.
+        // If the connect failed, fire `channelInactive` by hand, because NIO does not. grpc-swift's handler and its
+        // idle timer retain each other until that event, so each refused connection would leak.
         if !hasConnected {
             try? context.pipeline.syncOperations.context(handlerType: NIOHTTP2Handler.self).fireChannelInactive()
         }
@@ -166,10 +166,11 @@ final class Keepalive: ChannelDuplexHandler {
         closeIfDrained()
     }
 
-    /// Whether a GOAWAY has arrived while streams that have IDs are still waiting to be opened.
+    /// Whether a GOAWAY has arrived while some streams have an ID but have not yet been sent to the server.
     ///
-    /// Pings go unanswered in this state. The acknowledgement would overtake those streams and make the server announce
-    /// its last stream ID, yet Martlet before 0.5.0 still serves later streams that arrive in the same read.
+    /// The client does not acknowledge pings in this state. An acknowledgement would overtake the unsent streams, and
+    /// the server would announce a last stream ID that excludes them. Yet Martlet before 0.5.0 still serves such
+    /// streams if they arrive in the same socket read as the acknowledgement.
     private var hasUnopenedStreamsAfterGoAway: Bool {
         filter.lastTaken != nil && streams.values.contains { $0.number ?? 0 > filter.lastOpened }
     }
@@ -177,8 +178,8 @@ final class Keepalive: ChannelDuplexHandler {
     /// Whether NIO still buffers the first frames of a stream, because of the server's stream limit or a full socket.
     func holdsBack(_ stream: UInt32) -> Bool { stream > filter.lastOpened && !isClosed }
 
-    /// Whether the server may have accepted a stream. It has not if the ID is above the last ID of its GOAWAY, or if
-    /// the connection closed before the stream's first frame was sent.
+    /// Whether the server may have accepted a stream. This is false if the stream's ID is above the last ID in the
+    /// server's GOAWAY, or if the connection closed before the stream's first frame was sent.
     func mayHaveTaken(_ stream: UInt32) -> Bool {
         stream <= filter.lastTaken ?? .max && (stream <= filter.lastOpened || !isClosed)
     }
@@ -186,7 +187,8 @@ final class Keepalive: ChannelDuplexHandler {
     func drain() {
         isDraining = true
         report(.draining)
-        // The newest streams are refused first, because ending an open stream lets NIO open a waiting one.
+        // Fail the streams that the server has not accepted, newest first. Ending an older, open stream first would let
+        // NIO open a newer one that is waiting.
         for stream in streams.values.sorted(by: { $0.number ?? .max > $1.number ?? .max }) { stream.refuseIfUntaken() }
         closeIfDrained()
     }

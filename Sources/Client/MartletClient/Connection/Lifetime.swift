@@ -1,7 +1,7 @@
 internal import Synchronization
 
-/// Tracks whether a client is running, stopping or stopped. After the client's task is cancelled, the client keeps
-/// serving the holders of leases until all of them have returned.
+/// Tracks whether a client is running, stopping or stopped. After its task is cancelled, a client keeps serving calls
+/// until every closure that runs under a lease or a lock has returned.
 final class Lifetime: Sendable {
     private enum Phase { case made, running, stopping, stopped }
 

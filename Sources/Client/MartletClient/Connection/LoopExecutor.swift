@@ -6,7 +6,8 @@ internal import Synchronization
 /// NIO reads no socket while its task queue is not empty. Cancelled calls never wait for a socket, so a flood of them
 /// would keep every response unread. The executor therefore pauses after each slice, which lets the queue run empty.
 package final class LoopExecutor: TaskExecutor {
-    /// An executor on the same event loop whose jobs run ahead of the jobs that are waiting for a time slice.
+    /// An executor that hands each job straight to the event loop. Its jobs therefore overtake those that are queued in
+    /// the enclosing `LoopExecutor`.
     final class Urgent: TaskExecutor {
         private let loop: any EventLoop
 
@@ -21,7 +22,7 @@ package final class LoopExecutor: TaskExecutor {
     private struct State {
         var jobs: CircularBuffer<UnownedJob> = CircularBuffer()
         var isScheduled: Bool = false
-        /// The time that jobs have used of the current slice.
+        /// The time that jobs have run since the executor last paused to let the event loop read its sockets.
         var used: TimeAmount = .zero
     }
 
@@ -31,8 +32,9 @@ package final class LoopExecutor: TaskExecutor {
 
     private static let slice: TimeAmount = .milliseconds(2)
     private static let pause: TimeAmount = .microseconds(100)
-    /// The live executors, at most one for each event loop: two would fill each other's pauses. The references are
-    /// weak, so an executor is freed with the last client on its loop.
+    /// All live executors, at most one for each event loop. An executor pauses so that its loop can read sockets, and a
+    /// second one would keep the loop busy during those pauses. The references are weak, so an executor is freed with
+    /// the last client on its loop.
     private static let all: Mutex<[Reference]> = Mutex([])
 
     let loop: any EventLoop
@@ -77,7 +79,8 @@ package final class LoopExecutor: TaskExecutor {
                 state.used = .zero
                 return (nil, true)
             }
-            // The pause starts only after the work that the jobs have queued on the loop, such as a flush.
+            // Pause so that the event loop can read its sockets. The pause starts only after the loop has run the work
+            // that is already queued on it, such as a flush.
             if isOver { loop.execute { self.loop.scheduleTask(in: Self.pause) { self.run() } } }
             guard let job else { return }
             job.runSynchronously(on: asUnownedTaskExecutor())

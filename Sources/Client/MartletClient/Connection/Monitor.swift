@@ -9,14 +9,15 @@ package protocol MonitoredEndpoint: AnyObject, Sendable {
     func hasFailed(callBegunAt start: ContinuousClock.Instant, isSilent: Bool)
 }
 
-/// Distinguishes an unhealthy member from a call that is merely slow, and fails calls over from unhealthy members.
-/// Attempts register with `begin` and `end`.
+/// Distinguishes an unhealthy member from a call that is merely slow, and fails calls over from unhealthy members. It
+/// does so with probes, which are health checks that need a linearizable read. Each attempt of a call registers with
+/// `begin` and `end`.
 ///
 /// 1. When a call is overdue, its member is probed. If the probe succeeds, the call is merely slow, and stays.
 /// 2. Otherwise the other members are probed. Calls move only to a member that has answered a later probe much sooner,
 ///    so no call moves while all members are slow or have the same problem.
 /// 3. An endpoint has at most one probe in flight, however many calls are waiting.
-/// 4. The monitor has no timer while no call is waiting and no endpoint is suspect.
+/// 4. The monitor has no timer while no call is waiting and no endpoint is failing.
 package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private typealias Instant = ContinuousClock.Instant
 
@@ -24,13 +25,14 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
     private struct Call {
         let endpoint: Endpoint
         let kind: CallKind
-        /// How long the call waits before its member is probed, and then how long it waits for the probe's answer.
+        /// How long the call waits before the client checks its member's health. The same time is then allowed for that
+        /// check.
         let probeTimeout: Duration
         /// When the call began to wait for a response; nil for a stream that currently expects none.
         var since: Instant?
         /// The raft term when the call began. If the client knew no term then, this is 0 until it learns the first one.
         var term: UInt64
-        /// Ends the attempt so that the call fails over. It is never called for a call of the kind `change`.
+        /// Ends the attempt so that the call fails over. It is never called for a write that is unsafe to retry.
         let leave: @Sendable (Move) -> Void
     }
 
@@ -70,7 +72,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         }
     }
 
-    /// The actions that one pass over the calls has decided on. They are carried out after the lock is released.
+    /// The actions that one periodic check of the calls in flight has decided on. They are carried out after the
+    /// monitor's lock is released.
     private struct Review {
         let now: Instant
         var probes: [Endpoint] = []
@@ -80,8 +83,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
 
     private static var tick: Duration { .milliseconds(50) }
     private static var maxProbeTimeout: Duration { .milliseconds(500) }
-    /// How long a probe may go unanswered before idle streams fail over. This timeout is longer than that of calls,
-    /// because moving a stream interrupts all its watches.
+    /// How long a member may leave a health check unanswered before its idle streams fail over. This is longer than the
+    /// limit for other calls, because moving a stream interrupts all its watches.
     private static var idleStreamProbeTimeout: Duration { .seconds(2) }
 
     /// Returns the interval between probes of a suspect endpoint. The interval grows while the endpoint is unreachable,
@@ -99,8 +102,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         self.endpoints = endpoints
     }
 
-    /// Returns the probe timeout for a call, short enough that the call has more than half of its time left after a
-    /// failover.
+    /// Returns how long a call with this timeout waits before its member's health is checked. The wait is short enough
+    /// that the call has more than half of its time left after a failover.
     static func probeTimeout(within timeout: Duration) -> Duration { max(tick, min(timeout / 6, maxProbeTimeout)) }
 
     /// Starts the monitor.
@@ -139,13 +142,13 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         }
     }
 
-    /// Records the raft term of any response. If only probes reported terms, an old election would look as recent as
-    /// the probe.
+    /// Records the raft term of an ordinary response. If terms came only from health checks, an election long before a
+    /// call would look as if it had happened during that call.
     package func observe(term: UInt64) { state.withLock { if term > $0.term { Self.learn(term, &$0) } } }
 
     var knowsTerm: Bool { state.withLock { $0.term != 0 } }
 
-    /// Starts the monitor's timer if it is not running. Call this when an endpoint has become suspect.
+    /// Starts the timer that schedules health checks, if it is not running. Call this when an endpoint has failed.
     package func wake() { change { _ in } }
 
     private static func learn(_ term: UInt64, _ state: inout State) {
@@ -166,7 +169,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         change { state in
             guard let sent = state[endpoint].open else { return }
             state[endpoint] = Probes(last: (sent, clock.now, answer))
-            // A probe is linearizable, so a lower term than the known one is that of a restored cluster.
+            // The term is recorded even if it is lower than the known one. A health check is linearizable, so a lower
+            // term means that the cluster was restored.
             if case .serves(let term) = answer, term != 0 { Self.learn(term, &state) }
         }
     }
@@ -188,13 +192,13 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         for endpoint in review.probes { sendProbe?(endpoint) }
     }
 
-    /// Examines all endpoints, and collects the resulting actions in `review`.
-    /// - Returns: the time until the next pass, or nil if there is nothing to monitor.
+    /// Decides which endpoints need a health check and which calls must fail over, and adds those actions to `review`.
+    /// - Returns: the time until this method should run again, or nil if there is nothing to monitor.
     private func look(at state: inout State, _ review: inout Review) -> Duration? {
         let all: [Endpoint] = endpoints()
         state.probes = state.probes.filter { id, _ in all.contains { ObjectIdentifier($0) == id } }
-        // While all endpoints are suspect, writes keep going to members that refuse them. Only a probe can then find a
-        // member that has come back, so probes do not back off.
+        // While all endpoints are failing, writes keep going to the members that refuse them. Only a health check can
+        // then find a member that has come back, so the checks do not back off.
         let isRefused: Bool = all.allSatisfy(\.isSuspect) && all.contains { $0.timeUnreachable == .zero }
         for endpoint in all where all.count > 1 {
             let pause: Duration = isRefused ? .seconds(1) : Self.probeInterval(of: endpoint)
@@ -225,8 +229,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         let isAbandoned: Bool = own.abandoned.map { now - $0 >= Self.maxProbeTimeout } ?? false
         guard isAbandoned || !overdue.isEmpty else { return }
         let probeTimeout: Duration = overdue.values.reduce(Self.maxProbeTimeout) { min($0, $1.probeTimeout) }
-        // No probe is sent while a large response is arriving: on a slow link, its answer would queue behind that
-        // response.
+        // Skip the health check while a large response is arriving. On a slow link, the check's answer would queue
+        // behind that response.
         guard !endpoint.isReceiving(within: probeTimeout * 3) else { return }
         probe(endpoint, after: probeTimeout, &state, &review)
 
@@ -250,8 +254,8 @@ package final class Monitor<Endpoint: MonitoredEndpoint>: Sendable {
         var term: UInt64 = 0
         if case .serves(let found)? = own.last?.answer { term = found }
         for (id, call) in overdue where call.kind != .change {
-            // A call from an earlier term is retried: a proposal that went to the former leader is lost, and etcd would
-            // wait seven seconds for it.
+            // An idempotent write that began in an earlier raft term is retried. Its proposal went to the former leader
+            // and is lost, but etcd would wait seven seconds for it.
             let isLost: Bool = call.kind == .idempotent && trouble == nil && call.term != 0 && call.term < term
             guard let successor = serving ?? (call.kind == .local ? running : isLost ? endpoint : nil) else { continue }
             state.calls[id] = nil

@@ -1,21 +1,22 @@
 internal import NIOCore
 internal import Synchronization
 
-/// Lets the waiters for a semaphore wait until a key in its queue is deleted. All waiters of a client share one watch
-/// for each queue.
+/// Lets tasks that wait for a semaphore wait for the deletion of a key in that semaphore's queue. Within one client,
+/// all tasks in the same queue share one watch.
 final class Departures: Sendable {
     private typealias Signal = AsyncThrowingStream<Never, any Error>
 
     private struct Feed {
         let number: Int
         let task: Task<Void, Never>
-        /// Every deletion after this revision is either in `recent` or has not arrived yet.
+        /// The revision after which `recent` is complete: it holds every later deletion that the watch has delivered.
         var start: Int64
         var recent: CircularBuffer<(key: ByteString, revision: Int64)> = CircularBuffer()
         var waiters: [Int: (keys: Set<ByteString>, signal: Signal.Continuation)] = [:]
     }
 
-    /// The number of recent deletions to keep, for waiters that read the queue before the watch's latest events.
+    /// The number of recent key deletions to remember. A task needs them if the watch delivers a deletion after the
+    /// task has read the semaphore's queue, but before it starts waiting.
     private static let maxRecent: Int = 256
 
     private let feeds: Mutex<[ByteString: Feed]> = Mutex([:])
@@ -73,7 +74,8 @@ final class Departures: Sendable {
         for waiter in (ended?.waiters ?? [:]).values { waiter.signal.finish(throwing: failure) }
     }
 
-    /// Adds deletions to the feed's history, and returns the signals of the waiters that wait for one of those keys.
+    /// Adds `deletions` to the recent ones in `feed`. Returns the continuations of the tasks that are waiting for one
+    /// of the deleted keys.
     private static func record(_ deletions: [(key: ByteString, revision: Int64)], in feed: inout Feed) -> [Signal
         .Continuation]
     {
@@ -101,7 +103,8 @@ extension WatchReader {
                 }
             }
         } catch let error as ClientError where error.code == .compacted || error.code == .refused {
-            // A refusal may only mean that another watch on the same stream got an oversized response.
+            // A `refused` error need not be permanent: another watch on the same stream may have got an oversized
+            // response.
             try await Task.sleep(for: .milliseconds(error.code == .refused ? 500 : 0))
             return nil
         }

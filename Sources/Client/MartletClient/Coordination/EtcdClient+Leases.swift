@@ -122,7 +122,8 @@ extension EtcdClient {
                     Task.detached(executorPreference: connections.urgent) { await renew(batch) }
                 })
             defer { connections.renewals.remove(leaseLifetime) }
-            // A slow grant, which waited for a leader or behind many others, must be renewed before `body` starts.
+            // If the grant was so slow that a renewal is already due, renew the lease before `body` starts. A grant can
+            // be delayed by an election or by many other grants.
             if clock.now > leaseLifetime.nextRenewal { try await leaseLifetime.awaitFirstRenewal(within: timeout) }
             leaseLifetime.setAlarm(for: race)
             defer { leaseLifetime.endAlarm() }
@@ -167,15 +168,16 @@ extension EtcdClient {
 
     /// Renews a batch of leases at one member, after a linearizable read has shown that the member is up to date.
     ///
-    /// Without the read, a former leader whose disk hangs would confirm renewals of a lease that the new leader lets
-    /// expire (as in etcd 3.5.1). A lagging follower would keep alive a lock waiter that cannot see that its turn has
-    /// come.
+    /// The read prevents two faults. A former leader whose disk hangs would confirm renewals of a lease that the new
+    /// leader lets expire (as in etcd 3.5.1). And a lagging follower would renew the lease of a client that waits for a
+    /// lock, but would not show that client that its turn has come.
     private func renew(_ batch: Renewals.Batch, in attempt: Attempt) async throws {
         let renewals: Renewals = connections.renewals
         // With no lease left to renew, this throws, because returning normally would mark the member as healthy.
         guard !renewals.openLeases(of: batch).isEmpty else { throw CancellationError() }
         try await connections.catchUp(attempt, reading: batch.leaseLifetimes.lazy.compactMap(\.readable).first)
-        // The read may have waited for as long as a partition lasted, and holders may have left meanwhile.
+        // List the leases again. The linearizable read above may have waited out a whole network partition, and some
+        // leases may have been released meanwhile.
         let leases: Set<Int64> = Set(renewals.openLeases(of: batch).map(\.rawValue))
         if leases.isEmpty { return }
         try await Attempt(following: attempt).renew(leases) { response in

@@ -53,7 +53,7 @@ extension EtcdClient {
         let queue = Queue(name)
         return try await entering(queue, timeToLive: timeToLive) { own -> Result? in
             guard try await ahead(of: own, in: queue).keys.isEmpty else { return nil }
-            // The lease or the key may have been lost just as the answer came.
+            // This task is cancelled if the lock's lease or key is lost, which may have happened during the read above.
             try Task.checkCancellation()
             return try await body(own)
         }
@@ -110,8 +110,8 @@ extension EtcdClient {
                 while let state = try await states.next() {
                     let oldest = state.entries.values.min { $0.createRevision < $1.createRevision }
                     let leader = state.lostContact == nil ? oldest : nil
-                    // An unchanged leader is skipped: a candidate that campaigns again at a server rewrites its key
-                    // with the same value.
+                    // Do not report the same leader twice. A candidate that repeats the server's `Campaign` call
+                    // rewrites its key with the same value.
                     if let reported, reported?.createRevision == leader?.createRevision,
                         (reported?.key, reported?.value) == (leader?.key, leader?.value)
                     {

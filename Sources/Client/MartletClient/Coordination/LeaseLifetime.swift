@@ -6,8 +6,8 @@ package final class LeaseLifetime: Sendable {
     private struct State {
         /// When the last confirmed renewal was sent.
         var renewed: ContinuousClock.Instant
-        /// How long the last renewal took. The first estimate is twice the grant's time, since a renewal has two round
-        /// trips.
+        /// How long the last renewal took. Before the first renewal, this is twice the time that granting the lease
+        /// took, because a renewal needs two round trips.
         var took: Duration
         var hasBeenRenewed: Bool = false
         /// The error of the last renewal; nil if that renewal did not fail.
@@ -20,7 +20,7 @@ package final class LeaseLifetime: Sendable {
     /// A key that the user may read, for the linearizable read that precedes each renewal.
     let readable: ByteString?
     private let clock: any ClientClock
-    /// Opens when the first renewal has succeeded, has been refused, or has timed out.
+    /// A one-time event that fires when the lease's first renewal has succeeded, been refused, or timed out.
     private let decided: Latch = Latch()
     private let state: Mutex<State>
 
@@ -71,15 +71,15 @@ package final class LeaseLifetime: Sendable {
         throw ClientError(.timedOut, "context deadline exceeded while renewing lease \(lease.id)" + cause)
     }
 
-    /// Waits until the lifetime ends, and then throws. Unlike an event loop's timers, this wait counts the time during
-    /// which the machine is suspended.
+    /// Waits until the lease is no longer certain to be alive, and then throws. Unlike an event loop's timers, this
+    /// wait counts the time during which the machine is suspended.
     @Sendable func expire() async throws -> Never {
         while case let end = end, ContinuousClock.now < end { try await Task.sleep(until: end, tolerance: .zero) }
         throw loss
     }
 
-    /// Sets a timer that aborts `race` when the lifetime ends. The timer fires even while all of Swift's threads are
-    /// busy.
+    /// Sets a timer that cancels the work in `race` once the lease is no longer certain to be alive. The timer fires
+    /// even while all of Swift's threads are busy.
     package func setAlarm(for race: Race) {
         let end: ContinuousClock.Instant = end
         guard clock.now < end else { return race.lose(loss) }

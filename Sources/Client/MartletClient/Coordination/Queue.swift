@@ -26,21 +26,23 @@ extension EtcdClient {
     ) async throws -> Result {
         try await entering(queue, timeToLive: timeToLive) { own in
             while case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
-                // Only the nearest older keys are watched: while they all exist, no other deletion gives this waiter
-                // its turn.
+                // Watch only the keys directly ahead of this client's key in the lock's queue. While all of those
+                // exist, no other deletion can give this client the lock.
                 if keys.count == 1 {
                     try await awaitDeletion(of: keys[0], after: point)
                 } else {
                     try await awaitDeletion(ofOneOf: keys, under: queue.blockers, after: point)
                 }
             }
-            // The lease or the key may have been lost just as the turn came.
+            // This task is cancelled if the lock's lease or key is lost, which may have happened just as the wait
+            // ended.
             try Task.checkCancellation()
             return try await body(own)
         }
     }
 
-    /// Puts a key into the queue and runs `body`, without waiting for its turn. Deleting the key cancels `body`.
+    /// Adds this client's key to a lock's queue, and runs `body` without waiting for the keys ahead of it. If the key
+    /// is deleted, `body` is cancelled.
     func entering<Result: Sendable>(
         _ queue: Queue, timeToLive: Duration, _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
@@ -68,9 +70,10 @@ extension EtcdClient {
 
     private static func lost(_ key: ByteString) -> ClientError { ClientError(.lost, "\(key) has been deleted") }
 
-    /// Returns the nearest older keys that block `own`, up to the number of permits.
+    /// Returns the keys directly ahead of `own` in a lock's queue, at most `queue.permits` of them.
     ///
-    /// The read avoids a transaction, because etcd 3.5 refuses even a read-only transaction at its quota.
+    /// The read is not a transaction, because etcd 3.5 refuses even a read-only transaction once it has reached its
+    /// quota.
     func ahead(of own: Ownership, in queue: Queue) async throws -> (keys: [ByteString], at: WatchTable.Point) {
         var request = rangeRequest(.prefix(queue.blockers))
         request.maxCreateRevision = own.fencingRevision
@@ -82,7 +85,8 @@ extension EtcdClient {
             try await call("KV/Range", request, as: .retryable)
         }
         let found = response.kvs.map { KeyValue($0, in: namespace) }
-        // A reader's own key is not under the `blockers` prefix, so it needs a separate read.
+        // Check that this client's own key still exists. For a read lock, that key lies outside the prefix that was
+        // just read, so it needs a separate read.
         let isBlocker = queue.own.data.starts(with: queue.blockers.data)
         let entry = isBlocker ? found.first : try await retrying { try await get(own.key) }
         guard entry?.key == own.key, entry?.createRevision == own.fencingRevision else { throw Self.lost(own.key) }

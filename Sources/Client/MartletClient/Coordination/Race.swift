@@ -1,7 +1,8 @@
 internal import Synchronization
 
-/// Runs work that guards can abort, such as the body of a lock whose lease may be lost. `lose` cancels the work
-/// directly on the thread that detects the cause, so cancellation does not need a free thread.
+/// Runs a closure that can be aborted from outside, such as the body of `withLock` when the lock's lease is lost.
+/// `lose` cancels the closure directly on the thread that detects the cause, so cancellation does not need a free
+/// thread.
 package final class Race: Sendable {
     private struct State {
         var loss: (any Error)?
@@ -15,18 +16,18 @@ package final class Race: Sendable {
     /// Cancels the work, and makes `run` throw `error`.
     package func lose(_ error: any Error) {
         let cancel = state.withLock { state in
-            // A loss during clean-up replaces the "stopped" error that started the clean-up, because it is more
-            // informative.
+            // The first error is kept, unless it only says that the client is stopping. A later error, such as a lease
+            // that is lost during the clean-up, is more informative.
             if state.loss == nil || state.loss as? ClientError == Lifetime.stopped { state.loss = error }
             return state.cancel
         }
         cancel?()
     }
 
-    /// Runs `body` to its end, cancelling it if one of the guards throws. `body` does not start if the race is already
-    /// lost or if the caller is cancelled, which is how an enclosing race signals its loss.
+    /// Runs `body` to its end, and cancels it if one of the concurrently running `guards` throws. `body` does not start
+    /// if `lose` has been called, or if the calling task is cancelled, as it is when an enclosing `Race` aborts.
     ///
-    /// The caller's cancellation reaches only `body`, not the guards, because the lease must still be renewed while
+    /// Cancelling the calling task cancels `body` but not the guards, because a lease must still be renewed while
     /// `body` cleans up.
     package func run<Result: Sendable>(
         _ body: @escaping @Sendable () async throws -> Result, against guards: (@Sendable () async throws -> Never)...
@@ -57,7 +58,8 @@ package final class Race: Sendable {
         }
         watch.cancel()
         await watch.value
-        // If the caller was cancelled too, the client's stop does not count as a loss, and the body's result stands.
+        // If the work was aborted because the client is stopping, and the caller was cancelled anyway, return the
+        // result of `body` instead of the "stopped" error.
         guard let loss, !(Task.isCancelled && loss as? ClientError == Lifetime.stopped) else { return try result.get() }
         if var loss = loss as? ClientError, case .failure(let own as ClientError) = result {
             loss.isOutcomeUnknown = own.isOutcomeUnknown

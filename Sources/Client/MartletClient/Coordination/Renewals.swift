@@ -2,19 +2,20 @@ internal import Synchronization
 
 /// Schedules the renewals of all leases that a client holds, and batches those that are due at about the same time.
 ///
-/// Only this table knows which leases are held. The sender of a batch consults it before each attempt, so a released
-/// lease is never renewed again, however long its batch waits for a member.
+/// Only this class knows which leases are still held. The task that sends a batch asks it before each attempt. So a
+/// released lease is never renewed again, however long its batch waits for a member.
 package final class Renewals: Sendable {
     package struct Holder: Sendable {
         let leaseLifetime: LeaseLifetime
-        /// The race that runs the holder's body. It is aborted if the lease turns out to have ended.
+        /// Runs the closure that was passed to `withLease`, and cancels that closure if the lease turns out to have
+        /// ended.
         let race: Race
         /// The timeout of the first renewal, which the holder's body may be waiting for.
         let timeout: Duration
         /// The endpoint that the holder's client is pinned to, if any.
         let pinned: ObjectIdentifier?
-        /// Starts renewing a batch, and reports the results with `record` and `fail`. One holder sends for the whole
-        /// batch.
+        /// Starts renewing a batch of leases, and reports the results with `record` and `fail`. This closure is called
+        /// on only one holder in each batch, and renews the leases of all of them.
         let send: @Sendable (Batch) -> Void
 
         package init(
@@ -48,8 +49,8 @@ package final class Renewals: Sendable {
     private struct Entry {
         let holder: Holder
         var phase: Phase = .idle
-        /// Whether the lease is renewed on its own stream next time. A refusal ends the whole stream, so a lease that
-        /// may have caused one is isolated.
+        /// Whether the lease's next renewal gets a stream of its own. A refused renewal ends the whole stream, so a
+        /// lease that may have been refused is kept apart from the others.
         var isAlone: Bool = false
 
         var due: ContinuousClock.Instant? { if case .waiting(let due) = phase { due } else { nil } }
@@ -125,7 +126,8 @@ package final class Renewals: Sendable {
         }
     }
 
-    /// Records the error of one attempt. The batch keeps retrying, possibly after its holders have given up.
+    /// Records the error of one attempt to renew a batch of leases. The renewal is still retried, and the tasks that
+    /// hold the leases may give up before it ends.
     func note(_ error: ClientError, in batch: Batch) {
         for holder in state.withLock({ $0.holders(in: batch) }) {
             holder.leaseLifetime.hasFailed(error, isRefusal: false)
@@ -143,7 +145,8 @@ package final class Renewals: Sendable {
         }
     }
 
-    /// Removes the matching unanswered leases from a batch, and returns their holders.
+    /// Takes the leases that match `isMeant` out of a batch of renewals, and returns their holders. Leases whose
+    /// renewal has already been answered are skipped.
     private func settle(in batch: Batch, where isMeant: (LeaseID) -> Bool) -> [Holder] {
         state.withLock { state in
             let holders: [Holder] = state.holders(in: batch).filter { isMeant($0.leaseLifetime.lease.id) }
@@ -177,7 +180,7 @@ package final class Renewals: Sendable {
             var kinds: [Kind: [Holder]] = [:]
             for (id, entry) in state.entries {
                 let timeToLive: Duration = entry.holder.leaseLifetime.lease.timeToLive
-                // Leases that are almost due are renewed early, so that they stay in the same batch from then on.
+                // A lease that is almost due is renewed early with those that are due. From then on they share a batch.
                 guard let due = entry.due, due <= now + (entry.isAlone ? .zero : timeToLive / 8) else { continue }
                 let kind: Kind = Kind(
                     timeToLive: timeToLive, pinned: entry.holder.pinned, alone: entry.isAlone ? id : nil)

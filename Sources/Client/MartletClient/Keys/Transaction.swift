@@ -1,8 +1,8 @@
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// The key prefix that a `Condition` or an `Ownership` is bound to, if any. No prefix compares equal to an empty
-/// prefix, so a value that a program creates equals one from a client without a namespace.
+/// The key prefix that a `Condition` or an `Ownership` is bound to, if any. A nil prefix equals an empty one. So a
+/// value that a program creates itself equals the same value from a client without a namespace.
 struct Namespace: Sendable, Hashable {
     var prefix: ByteString?
 
@@ -83,7 +83,7 @@ public struct Transaction: Sendable, Hashable {
         case get(KeyRange)
         /// Writes a key.
         case put(ByteString, ByteString, lease: LeaseID? = nil)
-        /// Deletes keys, and returns them unless the transaction is ``Transaction/withoutDeletedEntries()``.
+        /// Deletes keys and returns their entries. ``Transaction/withoutDeletedEntries()`` turns off returning them.
         case delete(KeyRange)
     }
 

@@ -6,8 +6,8 @@ public struct TransactionDraft: ~Copyable, Sendable {
     private var revision: Int64?
     private var reads: [ByteString: KeyValue?] = [:]
     private var writes: [ByteString: (value: ByteString, lease: LeaseID?)?] = [:]
-    /// Whether a read failed because its revision was compacted. The body's result is then discarded, even if the body
-    /// caught the error.
+    /// Whether a read failed because its revision was compacted. If so, the result of the closure passed to `transact`
+    /// is discarded, even if the closure caught the error.
     fileprivate var isOutdated: Bool = false
 
     fileprivate init(_ client: EtcdClient) { self.client = client }

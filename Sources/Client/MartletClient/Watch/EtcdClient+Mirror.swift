@@ -33,7 +33,8 @@ extension EtcdClient {
 }
 
 private struct RangeMirror {
-    /// How many keys are compared with the cluster's when the watch resumes.
+    /// How many keys of the local copy are compared with the cluster's, to detect a restore when an interrupted watch
+    /// resumes.
     private static let comparedKeys: Int = 500
 
     let client: EtcdClient
@@ -41,8 +42,8 @@ private struct RangeMirror {
     let reportsLostContact: Bool
     var state: MirrorState = MirrorState(revision: 0)
     var reader: WatchReader?
-    /// The revision after which the watch has resumed. It is set until the state has been compared with the cluster's
-    /// keys at that revision.
+    /// The revision after which an interrupted watch has resumed. It is nil again once the local copy of the keys has
+    /// been compared with the cluster's keys at that revision.
     var unconfirmed: Int64?
 
     mutating func next() async throws -> MirrorState {
@@ -72,8 +73,8 @@ private struct RangeMirror {
         case .changes(let changes): for change in changes { apply(change.event) }
         case .lostContact(let error): return lose(error)
         case .resumed(let revision):
-            // A state that was reported as stale is reread, so that it is not reported as fresh while changes are still
-            // missing.
+            // If the local copy of the keys was reported as stale, read all keys again. Otherwise the copy would be
+            // reported as fresh while the watch is still catching up.
             if state.lostContact == nil { unconfirmed = revision } else { reader = nil }
             return false
         }
@@ -94,8 +95,8 @@ private struct RangeMirror {
         reader = WatchReader(client.subscribe(keys, from: point.revision + 1, seen: point), in: client.namespace)
     }
 
-    /// Returns whether the state matches the cluster's keys at `revision`. The revision alone proves nothing: a
-    /// restored cluster may have passed it again, with different changes, before the watch resumed.
+    /// Returns whether the local copy of the keys matches the cluster's keys at `revision`. Comparing revisions is not
+    /// enough: a restored cluster may have reached the same revision again through different changes.
     private func agrees(at revision: Int64) async throws -> Bool {
         do {
             let page = try await client.page(keys, limit: Self.comparedKeys, at: revision)

@@ -102,7 +102,8 @@ extension EtcdClient {
         create.startRevision = revision
         create.prevKv = withPreviousValues
         create.filters = onlyDeletions ? [.noput] : []
-        // Progress notifications keep the resume revision of a quiet watch ahead of compactions.
+        // Progress notifications advance the revision from which a watch without events would resume. Otherwise that
+        // revision could be compacted.
         create.progressNotify = true
         // Responses may need fragments, because etcd sends up to 1,000 revisions at once to a watch that was paused.
         create.fragment = true
@@ -130,8 +131,9 @@ extension EtcdClient {
             }
         }
         defer { asking.cancel() }
-        // etcd up to 3.5.7 answers a progress request while it is still searching old events, but it creates no watch
-        // during that search. So a dummy watch serves as a barrier: the next progress request waits for its creation.
+        // etcd up to 3.5.7 answers a progress request too early, while it is still searching old events. But it creates
+        // no watch during that search. So the client creates a dummy watch as a barrier, and holds back the next
+        // progress request until the dummy is confirmed.
         var barrier: Etcdserverpb_WatchCreateRequest = create
         barrier.startRevision = 0
         barrier.filters = [.noput, .nodelete]

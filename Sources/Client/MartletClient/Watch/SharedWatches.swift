@@ -63,8 +63,9 @@ final class SharedWatches: Sendable {
         }
     }
 
-    /// Changes the state under the lock, and carries out the table's actions. Other tasks are resumed or cancelled only
-    /// after the lock is released, because a cancellation handler takes this lock while it holds its task's lock.
+    /// Runs `body` under the lock, and carries out the I/O actions that `WatchTable` has queued. Other tasks are
+    /// resumed or cancelled only after the lock is released. Doing so earlier could deadlock, because a cancellation
+    /// handler takes this lock while it holds its task's lock.
     private func change<Result>(_ body: (inout State) throws -> Result) rethrows -> Result {
         var effects: [() -> Void] = []
         let result = try state.withLock { state in
@@ -181,14 +182,16 @@ final class SharedWatches: Sendable {
                     try await connections.catchUp($0, reading: key)
                 }
             } catch let error as ClientError where error.code == .unauthenticated {
-                // A failed login is ignored: the password has been changed, which does not end existing watches.
+                // A failed login is ignored. It means that the password has been changed, which does not end existing
+                // watches.
             } catch let error as ClientError where error.code == .refused {
                 throw ClientError(.unavailable, "\(endpoint.name): \(error)")
             }
-            // A stream to a proxy survives a restore of the cluster, so the history is compared explicitly.
+            // A stream to a proxy survives a restore of the cluster. So compare the cluster ID and revision that were
+            // just read with those that the stream has seen.
             if point.contradicts(reached) { throw ClientError(.unavailable, "\(endpoint.name) has another history") }
-            // If the connection was replaced, a load balancer may have sent the read to another member than the
-            // stream's.
+            // If the watch stream's connection was replaced, the read above proves nothing: a load balancer may have
+            // sent it to a different member.
             guard opening.dial.link?.connectedSince != nil else {
                 throw ClientError(.unavailable, "\(endpoint.name): the connection has been replaced")
             }

@@ -15,11 +15,12 @@ package enum WatchNotice: Sendable, Equatable {
 /// The state machine that multiplexes a client's watches onto shared gRPC streams. It does no I/O: `SharedWatches`
 /// feeds it events and carries out its actions.
 ///
-/// 1. New watches join the `current` stream. Older streams exist only because their token has gone stale. They stay
-///    open because a stale token ends no watch, and needlessly resuming a quiet watch could run into a compaction.
-/// 2. A stream has at most one create request in flight, because a refusal does not name its watch.
-/// 3. A stream is always read. A watch whose reader falls behind is cancelled at the server, and is created again when
-///    the reader has caught up.
+/// 1. New watches join the `current` stream, which is replaced when its auth token goes stale. The older stream stays
+///    open, because a stale token ends no existing watch, and resuming a quiet watch could run into a compaction.
+/// 2. A stream has at most one create request in flight, because the server's refusal does not say which watch it is
+///    for.
+/// 3. The client never stops reading a stream. A watch whose consumer falls behind is cancelled at the server, and is
+///    created again when the consumer has caught up.
 package struct WatchTable {
     package typealias WatchID = Int
     /// Identifies a stream. Streams that are opened later have greater IDs.
@@ -52,13 +53,13 @@ package struct WatchTable {
     }
 
     private struct Watch {
-        /// The request that creates or resumes the watch. Its start revision is the next one that the watch needs, or 0
-        /// until a watch without a start revision has been created.
+        /// The request that creates or resumes the watch. Its start revision is the next revision that the watch needs.
+        /// If the caller gave no start revision, it is 0 until the member has created the watch.
         var create: Etcdserverpb_WatchCreateRequest
-        /// The newest point that this watch knows the cluster to have reached.
+        /// The cluster ID and the highest revision that this watch has seen, used to detect a restore.
         var seen: Point
-        /// The ID of the first stream opened after `seen` was recorded. Only such streams can be checked against
-        /// `seen`.
+        /// The ID of the first stream opened after `seen` was recorded. Only on that stream or a later one does a
+        /// starting revision below `seen` prove that the cluster was restored.
         var seenBefore: StreamID
         /// The stream that carries the watch; nil while the watch is paused and after it has ended.
         var stream: StreamID?
@@ -89,7 +90,7 @@ package struct WatchTable {
     }
 
     private struct Stream {
-        /// The result of the linearizable read that preceded the stream; nil until the stream is open.
+        /// The cluster ID and revision from the linearizable read made before opening the stream; nil until it is open.
         var start: Point?
         var members: Set<WatchID> = []
         /// The watches that are waiting to be created. The queue may also hold watches that have since left the stream.
@@ -104,8 +105,8 @@ package struct WatchTable {
         var isQuiet: Bool = false
     }
 
-    /// The state of a stream's progress requests. etcd leaves such requests unanswered while any watch is behind or
-    /// ahead of its revision.
+    /// The state of a watch stream's progress requests. etcd leaves such a request unanswered while any watch on the
+    /// stream is behind or ahead of the member's revision.
     private struct Progress {
         /// Whether a reader has asked for a progress request that has not been sent yet.
         var isWanted: Bool = false
@@ -192,8 +193,8 @@ package struct WatchTable {
         return !numbers.lexicographicallyPrecedes(numbers[1] == 4 ? [3, 4, 31] : [3, 5, 13])
     }
 
-    /// Sends a progress request to a member with exact progress. The response advances the revision from which the
-    /// watches would resume; their readers do not see it.
+    /// Sends a progress request on the stream. Call this only if the member sends progress after all earlier events.
+    /// The response advances the revision from which the watches would resume, and is not passed to their consumers.
     package mutating func advanceQuietWatches(on stream: StreamID) {
         streams[stream]?.progress.isExact = true
         guard streams[stream].map({ $0.creating == nil && !$0.progress.isUnsupported }) == true else { return }
@@ -224,7 +225,7 @@ package struct WatchTable {
         return checks >= (isQuiet ? 1 : 3)
     }
 
-    /// Returns the newest point of the cluster's history that this stream has shown.
+    /// Returns the cluster ID and the highest revision that the client has seen on this stream.
     package func reached(by stream: StreamID) -> Point { streams[stream]?.reached ?? Point() }
 
     /// Handles a response that has arrived on a stream.
@@ -273,8 +274,8 @@ package struct WatchTable {
         let nextStream = self.nextStream
         for id in ids where progress.isExact {
             change(id) { watch in
-                // In etcd, a watch's confirmation can overtake an older progress response, which must not advance that
-                // watch.
+                // etcd can confirm a new watch before it answers an earlier progress request. That answer must not
+                // advance the new watch's resume revision.
                 guard progress.answers > watch.creation.progressRequests || reached > watch.creation.revision,
                     watch.fragments.isEmpty
                 else { return }
@@ -318,8 +319,8 @@ package struct WatchTable {
         // A user who authenticates with a certificate can retry without a login to get the current auth revision.
         let mayRetry: Bool = canLogIn && isStale || verdict.error.isOldAuthRevision
         guard mayRetry, watch.staleTokens < Self.maxStaleTokens else { return end(id, verdict.error) }
-        // An old auth revision does not count towards the retry limit: a new stream's token has just passed a read, so
-        // only a further change of users or roles can outdate it.
+        // An "old auth revision" error does not count towards the retry limit. A new stream's token has just been
+        // accepted for a read, so the error can recur only after a further change of users or roles.
         if !(canLogIn && verdict.error.isOldAuthRevision) { watches[id]?.staleTokens += 1 }
         if current == stream { current = nil }
         let waiting = [id] + (streams[stream]?.queue ?? [])

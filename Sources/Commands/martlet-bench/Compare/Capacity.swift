@@ -15,8 +15,8 @@ struct Capacity: Sendable {
     static let throughCompaction: Capacity = Capacity(
         name: "capacity through a compaction", seconds: 40, compactions: .init(interval: 20, history: 5))
 
-    /// A single long trial with the API server's compaction schedule. It runs past the second compaction, which is the
-    /// first one that removes much.
+    /// A single long run of simulated Kubernetes load, with the API server's compaction schedule. It runs past the
+    /// second compaction, which is the first one that removes much.
     static let confirmation: Workload = Workload(
         name: "eleven minutes with mutual TLS",
         setting: Workload.Setting(members: 3, isFilled: true, isSecure: true, isShared: false), needsNodes: true
@@ -53,8 +53,8 @@ struct Capacity: Sendable {
         var best: (nodes: Double, outcome: KubernetesMix.Outcome)?
         var tooMany: Double?
         var nodes: Double = max(Self.fewestNodes, size.nodes ?? 10_000)
-        // A given starting load is probably near the result, so the first step is small. The steps grow until the
-        // result lies between two loads.
+        // `step` is the factor between one tried node count and the next. It starts small if `--nodes` is given,
+        // because that count is probably near the capacity. It grows until one count has passed and another has failed.
         var step: Double = size.nodes == nil ? 2 : Self.precision
         while true {
             if let outcome = try await trial(nodes, on: cluster, size) {
@@ -83,7 +83,8 @@ struct Capacity: Sendable {
         ]
     }
 
-    /// Runs the mix for this many nodes, and returns its outcome, or nil if the cluster does not sustain the load.
+    /// Simulates the Kubernetes load of this many nodes. Returns the measurements, or nil if the cluster does not
+    /// sustain the load.
     private func trial(
         _ nodes: Double, on cluster: RunningCluster, _ size: Workload.Size
     ) async throws -> KubernetesMix.Outcome? {

@@ -71,7 +71,8 @@ struct Comparison: Encodable {
         return lines.map { "| \($0.joined(separator: " | ")) |" }.joined(separator: "\n")
     }
 
-    /// An SVG bar chart of Martlet's lead over the first peer in CPU time, with the range over the rounds.
+    /// An SVG bar chart of Martlet's lead in CPU time over the first server that it is compared with. Each bar also
+    /// shows the range over the benchmark's rounds.
     var chart: String {
         let shown: [Row] = rows.filter {
             ($0.unit.hasSuffix("of processor") || $0.unit == "cores") && !$0.ratios(of: 1).isEmpty

@@ -4,11 +4,11 @@ internal import MartletHTTP2
 internal import NIOCore
 
 /// A workload that runs three members at the low request rates of most Kubernetes clusters. At these rates nothing is
-/// batched, so each request pays for its own sync and wake-ups.
+/// batched, so each request pays for its own disk sync and thread wake-ups.
 ///
-/// Requests come at random times, to all members in turn. Seven writes in ten renew a lease object of 0.5 KiB, the
-/// others update an object of 1 to 20 KiB. There are as many reads, and two watches with previous values at each
-/// member.
+/// Requests come at random times, to all members in turn. Seven writes in ten renew a lease object of 0.5 KiB, and the
+/// others update an object of 1 to 20 KiB. There are as many reads as writes. Each member also serves two watches that
+/// ask for previous values.
 struct Everyday: Sendable {
     private static let keys: Int = 5000
 
@@ -38,7 +38,8 @@ struct Everyday: Sendable {
             Traffic(Reads(resource: Workload.pods, keys: Self.keys), .random(perSecond, seed: 3)),
         ]
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
-        // A run with writes must be long enough to include one of Martlet's checkpoints, which are up to 30 s apart.
+        // A run with writes must last long enough for Martlet to write its backend file, which it does up to 30 s
+        // apart.
         let seconds: Double = rate == 0 ? 5 * size.seconds : max(32, 10 * size.seconds)
         return try await cluster.withConnectionToEach { connections in
             let subjects: [Watchers.Subject] = [leases, objects].flatMap {

@@ -39,7 +39,8 @@ struct KubernetesMix {
     let nodes: Double
     let seconds: Double
     var compactions: Compactions?
-    /// The run ends with a ``Traffic/Overload`` once it is certain that 1 % of the renewals take this long.
+    /// The latency limit for renewals of node leases. The run ends with a ``Traffic/Overload`` once it is certain that
+    /// 1 % of all renewals will have taken this long.
     var renewalLimit: TimeAmount?
 
     /// Runs the load and returns its measurements. The cluster must already hold the pods, and nothing else.
@@ -55,12 +56,14 @@ struct KubernetesMix {
         let next: Int64 = try await cluster.call(.range([1])).revision + 1
         let slowLimit: Traffic.SlowLimit? = renewalLimit.map { .init(latency: $0, count: Int(nodes * seconds / 1000)) }
         let streams: StreamedLists = StreamedLists(resource: pods, keys: size.keys)
-        // The rate of streamed lists is scaled so that they read as many keys per second as paged lists.
+        // Lists are read either with `RangeStream` or in pages. The request rate of the streamed form is scaled so that
+        // both forms read the same number of keys per second.
         let lists: Traffic =
             size.streamsLists
             ? Traffic(streams, .random(nodes * 0.001 * Double(Pages.size) / Double(streams.size), seed: 4))
             : Traffic(Pages(resource: pods, keys: size.keys), .random(nodes * 0.001, seed: 4))
-        // Each kind of traffic is paired with the index of its kind of object, which selects its connections.
+        // The index next to each kind of traffic selects the connections that it uses: 0 for leases, 1 for deployments
+        // and 2 for pods.
         let traffic: [(Traffic, Int)] = [
             (Traffic(renewals, .random(nodes * 0.1, seed: 1), slowLimit: slowLimit), 0),
             (Traffic(updates, .random(nodes * 0.04, seed: 2)), 1),

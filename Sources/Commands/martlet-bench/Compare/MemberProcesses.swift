@@ -15,8 +15,8 @@ final class MemberProcesses {
 
     private static let mostMembers: Int = 3
     private static let endingSignals: [Int32] = [SIGINT, SIGTERM, SIGHUP]
-    /// Serializes the clean-up. A signal kills the members, which fails the load and starts a second clean-up, and two
-    /// concurrent removals of the directory would each stop halfway.
+    /// Lets only one thread at a time kill the members and remove their directory. A signal handler does so, which
+    /// fails the benchmark, which then cleans up too. Two concurrent removals would each stop halfway.
     private static let ending: Mutex<Void> = Mutex(())
 
     init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) throws {
@@ -41,15 +41,15 @@ final class MemberProcesses {
     private func url(_ port: Int) -> String { (setting.isSecure ? "https" : "http") + "://127.0.0.1:\(port)" }
     private func logFile(of member: Int) -> URL { directory.appending(path: "m\(member).log") }
 
-    /// Starts an initial member, restarts a member that has exited, or starts the next member, which must have been
-    /// added to the cluster. The member's log file is truncated.
+    /// Starts the process of a member, and truncates its log file. The member may be an initial one, one that has
+    /// exited, or a new one with the next index. A new member must already have been added to the cluster.
     func start(_ member: Int) throws {
         precondition(member <= processes.count && member < Self.mostMembers, "no such member")
         let known: String = (0..<max(setting.members, member + 1)).map { "m\($0)=\(peerURL(of: $0))" }
             .joined(separator: ",")
-        // strace's fault injection delays the syncs. With -D the server remains our child process. strace stops a
-        // thread at every system call until the thread has made a traced one, so two calls that threads make at their
-        // start are traced as well.
+        // strace's fault injection delays the server's disk syncs. With -D the server remains our child process. strace
+        // stops a thread at every system call until the thread has made a traced one. So `set_robust_list` and
+        // `sigaltstack`, which threads call at their start, are traced too.
         let delay: [String] = [
             "strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e",
             "trace=fsync,fdatasync,set_robust_list,sigaltstack", "-e",
@@ -146,8 +146,8 @@ final class MemberProcesses {
         for number in Self.endingSignals { signal(number, SIG_DFL) }
     }
 
-    /// Installs signal handlers that kill the members. They run in their own process groups, which Ctrl-C does not
-    /// reach.
+    /// Installs signal handlers that kill the members. Ctrl-C does not reach the members, because each runs in its own
+    /// process group.
     private func endOnSignals() {
         signals = Self.endingSignals.map { number in
             signal(number, SIG_IGN)

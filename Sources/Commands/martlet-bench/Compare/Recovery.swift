@@ -57,8 +57,9 @@ enum Recovery {
         }
     }
 
-    /// Measures how long a new learner takes to receive its snapshot. The measurement stops before the learner serves
-    /// clients, because each of etcd's attempts to publish the member can take 7 s to fail.
+    /// Measures how long a new learner takes to receive its raft snapshot. The measurement does not wait until the
+    /// learner serves clients. etcd must first publish the learner's attributes, and each failed attempt at that can
+    /// take 7 s.
     static let newMember: Workload = Workload(
         name: "new member", setting: Workload.Setting(isFilled: true, isShared: false)
     ) { cluster, _ in

@@ -10,7 +10,8 @@ protocol RequestSource: Sendable {
     mutating func receive(_ response: WireMessage, tag: Int) throws
 }
 
-/// Random bytes whose prefixes serve as values, so that the values cannot be compressed.
+/// A block of random bytes. Each value that the benchmark writes is a prefix of this block, so values cannot be
+/// compressed.
 private let noise: [UInt8] = {
     var generator: SeededGenerator = SeededGenerator(seed: 1)
     return (0..<(1 << 20)).map { _ in UInt8(truncatingIfNeeded: generator.next()) }
@@ -90,7 +91,8 @@ struct Pages: RequestSource {
     let keys: Int
     /// Whether each group of 20 pages is read at the revision of its first page, as in a paginated Kubernetes list.
     var isPinned: Bool = false
-    /// Whether only the first page is read. That page leaves the server the most keys to count.
+    /// Whether every request reads the first page of the list. The server counts all keys from the page's start to the
+    /// end of the range, so the first page has the most keys to count.
     var isFirst: Bool = false
     var generator: SeededGenerator = SeededGenerator(seed: 5)
     var revision: Int64 = 0

@@ -8,7 +8,8 @@ internal import NIOPosix
 final class RunningCluster {
     let members: MemberProcesses
     let client: ClientConfiguration
-    /// The index of the process that gets the load: the leader as of ``waitForLeader()``, or the proxy.
+    /// The index of the process that receives the benchmark's requests. It is the leader that ``waitForLeader()``
+    /// found, or the gRPC proxy if one was started.
     private(set) var leader: Int = 0
     /// The single event loop of all connections. Using only one leaves the other cores to the server.
     let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
@@ -37,7 +38,7 @@ final class RunningCluster {
         return try status.message(1)?.unsigned(2) == status.unsigned(4)
     }
 
-    /// Starts a proxy of the first member, which gets all further load.
+    /// Starts a gRPC proxy in front of the first member. All further load goes to the proxy.
     func startProxy() async throws {
         try members.startProxy()
         leader = ports.count - 1

@@ -33,8 +33,8 @@ struct Workload: Sendable {
         let keys: Int
         let valueBytes: Int
         let seconds: Double
-        /// The number of Kubernetes nodes for a single trial of the mix, or the number at which a capacity search
-        /// begins.
+        /// The number of Kubernetes nodes to simulate. A workload that searches for the highest sustainable number
+        /// starts its search here.
         var nodes: Double?
         var streamsLists: Bool = false
     }
@@ -53,7 +53,8 @@ struct Workload: Sendable {
     static func fill(_ cluster: RunningCluster, _ size: Size) async throws {
         let puts: Puts = Puts(resource: pods, keys: size.keys, bytes: size.valueBytes)
         try await cluster.run([Traffic(puts, connections: 10, .closedLoop(streams: 50))], until: .requests(size.keys))
-        // Wait for the backend commit of the fill, or the first measurement would include its cost.
+        // Wait until the members have committed these puts to their backends, or the first measurement would include
+        // the cost of that commit.
         try await Task.sleep(for: cluster.commitDelay)
     }
 

@@ -83,7 +83,8 @@ extension MartletBench {
                         cells += row.cells
                         if !isPeer, row.isExcessive { excessive.append("\(subject.name) by \(interface.rawValue)") }
                     } catch let failure as LoadFailure where isPeer {
-                        // A peer's failure is only noted, so that the remaining rows are still measured.
+                        // A failure of a server other than Martlet is only printed, so that the remaining benchmarks
+                        // still run.
                         FileHandle.standardError.write(Data("\(failure)\n".utf8))
                         cells += ["fails", ""]
                     }
@@ -95,8 +96,9 @@ extension MartletBench {
             }
         }
 
-        /// Runs a trial at the usual size and at ten times that.
-        /// - Returns: the table's cells for processor time and memory, and whether the growth exceeds the bound.
+        /// Runs a benchmark at `size` and at ten times that size.
+        /// - Returns: the report's table cells for CPU time and memory, and whether either has grown more than `bound`
+        ///   times.
         private func measure(_ trial: GrowthTrial, from size: Int) async throws -> (cells: [String], isExcessive: Bool)
         {
             guard let usual = try await cheapest(trial, size: size),

@@ -2,10 +2,10 @@ internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import NIOCore
 
-// These growth cases scale the number of concurrent clients.
+// These benchmarks measure how the cost grows with the number of concurrent clients.
 extension GrowthCase {
-    /// Returns a case in which watches of one key each resume at different revisions. The history has three events for
-    /// each watch. Each watch receives one of them, and then a new event.
+    /// Returns a benchmark in which many watches resume from different past revisions. Each watch matches one key. The
+    /// history has three events per watch, of which the watch receives one. It then receives one new event.
     static func watches(ofPrefixes: Bool) -> GrowthCase {
         GrowthCase(
             name: ofPrefixes ? "watches of prefixes" : "watches of keys", usualSize: 10_000,
@@ -66,7 +66,8 @@ extension GrowthCase {
         (0..<count).map { Watchers.Subject(key: pods.key($0), revision: 2) }
     }
 
-    /// Waits for an old event of each of the first keys, puts them again, and waits for the new events.
+    /// Waits until `count` watches have each received one past event. Then puts each watched key again, and waits for
+    /// the new events.
     private static func followChanges(_ watchers: Watchers, count: Int, _ cluster: RunningCluster) async throws {
         try await watchers.wait(for: count)
         try await cluster.call(times: count) { .put(pods.key($0), smallValue[...]) }

@@ -1,6 +1,6 @@
 internal import MartletEtcdProto
 
-// These growth cases scale the amount of data in the store.
+// These benchmarks measure how the cost grows with the amount of data in the store.
 extension GrowthCase {
     /// Puts keys, lists them, and deletes them at once.
     static let keys: GrowthCase = GrowthCase(

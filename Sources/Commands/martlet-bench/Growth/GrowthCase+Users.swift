@@ -1,6 +1,6 @@
 internal import MartletEtcdProto
 
-// These growth cases scale the number of users and permissions.
+// These benchmarks measure how the cost grows with the number of users and permissions.
 extension GrowthCase {
     /// Adds users with a role each while authentication is on, lists them, and deletes them with their roles.
     static let users: GrowthCase = GrowthCase(
@@ -14,8 +14,8 @@ extension GrowthCase {
                 { Request("Auth/UserAdd", .bytes(1, name($0)), .bytes(3, withoutPassword)) },
                 { Request("Auth/UserGrantRole", .bytes(1, name($0)), .bytes(2, name($0))) },
             ]
-            // The requests go one at a time, because etcd refuses a request that another change of the users has
-            // overtaken.
+            // The requests go one at a time, because etcd refuses a request if users or roles change while it is in
+            // flight.
             for step in steps { try await cluster.call(times: size, atOnce: 1) { step($0).with(token: root) } }
         },
         use: { cluster, size in

@@ -13,8 +13,8 @@ struct GrowthCase: Sendable {
     let usualSize: Int
     var fill: Step = { _, _ in }
     let use: Step
-    /// The calls to measure at the JSON gateway; nil if the size counts concurrent clients, which single calls cannot
-    /// simulate.
+    /// The calls to measure at the JSON gateway. It is nil for a benchmark that scales the number of concurrent
+    /// clients, which single calls cannot simulate.
     var json: Calls?
     var commands: Calls?
 

@@ -7,16 +7,18 @@ struct GrowthTrial {
         case grpc, proxy, json, commands
     }
 
-    /// The CPU time and memory that the member has used, together with the proxy or the command in front of it.
+    /// The CPU time and memory that a benchmark has used. They cover the member, plus the gRPC proxy or the command
+    /// line tool if the requests went through one.
     struct Cost {
         var milliseconds: Double
-        /// The peak of the resident memory, above what the member and the proxy had before the work.
+        /// How far the peak resident memory rose above what the member and any proxy had before the measured work.
         var mebibytes: Double
     }
 
     /// Allocators and buffers vary by a few MiB from run to run, so a smaller growth of the memory counts as this much.
     private static let leastMebibytes: Double = 8
-    /// These flags lift the limits that the large sizes would meet, and keep the cost of a login out of the figures.
+    /// Server flags that lift the request limits that large benchmarks would hit, and make password hashing too cheap
+    /// to affect the results.
     private static let flags: [String] = ["--max-txn-ops=10000000", "--max-request-bytes=200000000", "--bcrypt-cost=4"]
 
     let subject: GrowthCase

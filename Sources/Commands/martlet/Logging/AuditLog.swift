@@ -18,8 +18,8 @@ package final class AuditLog: Sendable {
 
     private struct Buffer {
         var lines: [UInt8] = []
-        /// The number of lines dropped after `lines`. Once one line is dropped, so are all later ones until the next
-        /// write, so that the count appears exactly where the lines are missing.
+        /// The number of lines that were dropped after those in `lines`. After one line is dropped, all later ones are
+        /// too, until the buffer is written. The log can then report the count exactly where the lines are missing.
         var dropped: Int = 0
         var isClosed: Bool = false
     }

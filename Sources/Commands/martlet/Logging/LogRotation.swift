@@ -92,7 +92,8 @@ package struct LogBackups: Sendable {
         else { return nil }
         let time = ((date.daysSince1970 * 24 + numbers[3]) * 60 + numbers[4]) * 60 + numbers[5]
         let moment = time * 1000 + numbers[6]
-        // Only files named by this type are backups; others must not be deleted.
+        // Accept only a name that `name(at:)` would produce. Any other file is not a rotated log, and must not be
+        // deleted.
         return self.name(at: moment) == rest ? moment : nil
     }
 

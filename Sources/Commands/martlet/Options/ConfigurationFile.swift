@@ -19,8 +19,9 @@ package enum ConfigurationFile {
         func value(for flag: Flag, origin: String) throws(ValueError) -> (value: FlagValue, text: String)? {
             let text: String
             switch (node, flag.kind) {
-            // etcd takes a string for `cors` and `host-whitelist`, and a sequence for the other allow-lists. It refuses
-            // the other form, so an empty value in that form must not be taken for the default, which allows more.
+            // etcd expects a string for `cors` and `host-whitelist`, and a YAML sequence for the other allow-lists. It
+            // refuses a value of the wrong type. So an empty value of the wrong type is an error here too: treating it
+            // as unset would select the default, which allows more.
             case (.scalar(_, ""), .allowList) where flag.concernsBrowsers: return nil
             case (.scalar(_, ""), .allowList):
                 throw ValueError("\(origin) is empty; name what is allowed, or remove the key")
@@ -41,7 +42,8 @@ package enum ConfigurationFile {
             case (.scalar(_, let written), _): text = written
             case (.sequence(let items), .list), (.sequence(let items), .allowList):
                 if items.isEmpty, flag.takesEmptyForDefault { return nil }
-                // Items are not split at commas, or one allowed common name with a comma would admit two other names.
+                // List items are not split at commas. Otherwise an allowed common name that contains a comma would
+                // admit two other names.
                 let texts: [String] = try Self.texts(of: items, origin: origin)
                 return (.list(texts), texts.joined(separator: ","))
             case (.sequence(let items), .gates), (.sequence(let items), .urls), (.sequence(let items), .urlsOrNone),
@@ -84,8 +86,8 @@ package enum ConfigurationFile {
     private static func entries(
         of pairs: [String: YAMLValue], below prefix: String, path: String
     ) throws(ValueError) -> [Entry] {
-        // etcd reads different spellings of a key in byte order. It ignores a key that is written with dots, so such a
-        // key sorts first here and cannot override a section.
+        // If a key appears in several letter cases, etcd reads the spellings in byte order, and the last one wins. etcd
+        // ignores a dotted key such as `a.b`. Such a key sorts first here, so that it cannot override the nested form.
         let sorted: [(key: String, value: YAMLValue)] = pairs.sorted {
             ($0.key.contains(".") ? 0 : 1, $0.key) < ($1.key.contains(".") ? 0 : 1, $1.key)
         }

@@ -142,8 +142,9 @@ package struct ConfigurationReader {
         }
     }
 
-    /// Refuses security settings that would have no effect, whether they are in the configuration file or given
-    /// alongside it. The exception is `--initial-root-password-file`, which also takes effect alongside a file.
+    /// Refuses security settings that would have no effect when a configuration file is used. They may be keys in the
+    /// file, flags or environment variables. `--initial-root-password-file` is not refused, because it takes effect
+    /// even alongside a file.
     private mutating func checkProtections(
         _ keys: [YAMLText.Key], path: String, _ line: ParsedArguments, _ environment: [(name: String, value: String)]
     ) throws(Refusal) {

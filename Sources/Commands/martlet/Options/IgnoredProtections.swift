@@ -15,7 +15,8 @@ struct IgnoredProtections {
         "cors", "host-whitelist", "auth-token", "initial-root-password-file",
     ].compactMap(FlagTable.flag(named:))
 
-    /// Maps a normalized key to the flag that it means in the client's security section, and in the peer's.
+    /// The flag that a key stands for under `client-transport-security` and under `peer-transport-security`. The keys
+    /// here are lowercased, with everything but letters removed.
     private static let namesInSections: [String: (client: String, peer: String)] = [
         "clientcertauth": ("client-cert-auth", "peer-client-cert-auth"),
         "trustedcafile": ("trusted-ca-file", "peer-trusted-ca-file"),
@@ -36,14 +37,15 @@ struct IgnoredProtections {
         for key in keys {
             let names: [String] = key.path.flatMap { $0.split(separator: ".") }.map(Self.letters)
             let section: String? = names.last { $0.contains("transport") }
-            // A key under a YAML anchor outside the security sections is checked where the anchor is used.
+            // Skip a key that is defined under a YAML anchor outside the `*-transport-security` sections. It is checked
+            // where an alias uses the anchor.
             if key.isTemplate, section == nil { continue }
             if let section { followsPeers = section.contains("peer") }
             guard let name = names.last, Self.asksForSomething(key.value) else { continue }
             let written: String = key.path.joined(separator: ".")
             let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
-            // Outside the sections, a key reads like the client's flag. It may also belong to the preceding section and
-            // have lost its indentation.
+            // A key outside the `*-transport-security` sections is checked as a client setting. It is also checked as a
+            // key of the preceding section, because it may have lost its indentation.
             let sides: [Bool] = section == nil ? [false, followsPeers] : [followsPeers]
             let meant: [Flag] = sides.compactMap { Self.flag(meantBy: name, isAboutPeers: $0) }
             for flag in meant { try check(key.value, of: flag, at: place) }
@@ -55,8 +57,8 @@ struct IgnoredProtections {
         }
     }
 
-    /// Throws if a security flag or variable is given alongside the configuration file, and would be ignored. It is
-    /// accepted if the file also sets that protection, even to another value.
+    /// Throws if a security flag or environment variable would be ignored because a configuration file is used. There
+    /// is no error if the file turns on the same protection, even with another value.
     func check(_ flag: Flag, _ text: String, origin: String) throws(ValueError) {
         if let value = inEffect[flag.name], Self.protects(value, as: flag) { return }
         // A trusted CA file alone makes client certificates mandatory, so it stands in for `client-cert-auth`.

@@ -125,7 +125,8 @@ private struct Composer {
                 pairs.merge(inner) { $1 }
             }
         }
-        // Merged keys are defaults, and overriding one is no mistake. So record the value that is in effect for them.
+        // Keys that came from a merge (`<<`) are defaults, so overriding one is no mistake. Record the final value for
+        // each such key, so that it is not reported as ignored.
         for position in merged {
             if let value = keys[position].path.last.flatMap({ pairs[$0] }) { keys[position].value = value }
         }

@@ -82,10 +82,11 @@ struct BackupCommands: ParsableCommand {
             }
         }
 
-        /// Returns the local directory that the backup writes, and the destination that its files are copied to, if
-        /// any.
+        /// Returns the local directory to which the backup is written. Also returns the destination to which its files
+        /// are then copied, if there is one.
         private func places(_ place: String, status: BackupStatus) throws -> (String, BackupDestination?) {
-            // An unset variable in a script must not turn the encryption off.
+            // Refuse empty values. Otherwise an unset shell variable in `--encrypt-to "$KEY"` would turn encryption
+            // off.
             guard encryptTo?.values.isEmpty != true, localDir != "", !place.isEmpty else {
                 throw CommandFailure(.arguments, "the location, --encrypt-to and --local-dir must not be empty")
             }

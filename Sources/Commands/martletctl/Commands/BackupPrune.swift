@@ -52,8 +52,8 @@ struct BackupPrune: ClientCommand {
         if dryRun { return Terminal.print("Would remove \(files).") }
         if !yes { try await StandardInput.requireConsent("Remove \(files)?") }
         try Terminal.withProgress("removing") { try plan.remove(progress: $0) }
-        // If the location is a directory, remove each history's emptied subdirectory. One that still has other files
-        // stays.
+        // If the backup is in a local directory, remove the subdirectories whose files were just pruned. A subdirectory
+        // that still has other files stays.
         for old in plan.histories { try? LinuxDisk().remove("\(location.store.name)/\(old.name)") }
         Terminal.print("Removed \(files).")
     }

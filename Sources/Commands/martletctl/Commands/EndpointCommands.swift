@@ -153,8 +153,8 @@ struct EndpointCommands: ParsableCommand {
         }
 
         /// Returns a member's status. As in etcd, this fails for a member that has not caught up since its start.
-        /// Scripts wait for a successful exit code before they restart the next member, and agents force a new cluster
-        /// when a status shows no leader.
+        /// Automation relies on that failure. Scripts wait for success before they restart the next member, and some
+        /// agents force a new cluster when a status shows no leader.
         private static func status(
             of endpoint: String, _ client: EtcdClient, _ session: Session
         ) async throws -> Etcdserverpb_StatusResponse {

@@ -73,8 +73,8 @@ struct UndoRevision: ClientCommand {
             throw CommandFailure(.arguments, "the revision must be a number; `history KEY` shows them")
         }
         let undo: Undo = try await plan(revision, session)
-        // The usual advice for a full store, to compact, would remove the values that are to be put back. So name a
-        // safe revision.
+        // If the store is full, the usual advice is to compact, but that would remove the old values that `undo`
+        // restores. So the advice names the highest revision that is safe to compact at.
         try await options.carryOut(
             undo, of: revision, title: "Revision \(revision) changed \(counted(undo.steps.count, "key")).",
             question: "Undo revision \(revision)?", whenFull: "compact at \(revision - 1) at most", session)

@@ -8,12 +8,12 @@ internal import MartletOperations
 
 extension KubernetesCommands {
     struct Run: ClientCommand {
-        /// How to start the server: the member's ID, which is nil if it bootstraps a cluster now, and the flags for its
-        /// initial cluster.
+        /// What is needed to start the server: the member's ID, and the flags that describe its initial cluster. The ID
+        /// is nil if the member is about to bootstrap a new cluster.
         private typealias Start = (id: UInt64?, flags: [String])
 
-        /// The result of waiting before the server's start: either the server can start, or the release's desired state
-        /// has changed.
+        /// The reason why a pod stops waiting to start its server. Either the server can start, or the Helm release now
+        /// asks for another StatefulSet or number of replicas.
         private enum Turn {
             case start(Start)
             case changed(PodRelease.DesiredState)
@@ -33,10 +33,11 @@ extension KubernetesCommands {
         @Argument(help: .private) var operands: [Bytes] = []
         @Option(help: "The member's data directory.") var dataDir: String
         @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
-        /// A hidden option that makes this process the companion of the server with the given process ID. The companion
-        /// promotes the member, and stops the server when the release replaces its cluster.
+        /// A hidden option that makes this process a helper of the server with the given process ID. The helper
+        /// promotes the member from learner to voter, and stops the server when the Helm release switches to another
+        /// cluster.
         @Option(help: .private) var beside: String?
-        /// The ID of the learner that the companion process promotes.
+        /// The ID of the learner to promote when this process runs with `--beside`, as a helper of the server.
         @Option(help: .private) var promote: String?
 
         func run(_ session: Session) async throws {
@@ -44,7 +45,8 @@ extension KubernetesCommands {
             guard !operands.isEmpty else { throw CommandFailure(.arguments, "the server's command belongs behind --") }
             let release: PodRelease = PodRelease(of: pod)
             if let beside { return try await accompany(beside, pod, release, session) }
-            // With either setting this command might not find the member's data, and would remove the member as lost.
+            // Refuse `--wal-dir` and `--config-file`. With either, this command might not find the member's data, and
+            // would remove the member from the cluster as lost.
             for (flag, variable) in [("wal-dir", "ETCD_WAL_DIR"), ("config-file", "ETCD_CONFIG_FILE")] {
                 let isGiven: Bool = operands.contains { word in
                     ["-", "--"].contains { word.bytes.starts(with: ($0 + flag).utf8) }
@@ -72,8 +74,9 @@ extension KubernetesCommands {
                     ? nil : companion.map { Array($0.utf8) } + Terminal.words)
         }
 
-        /// Waits until the server can start, or until the release's desired state changes. That can take long: the pod
-        /// may wait for the release to name its StatefulSet, or for other pods that a smaller release no longer has.
+        /// Waits until the server can start, or until the Helm release asks for another StatefulSet or number of
+        /// replicas. The wait can be long. The release may currently select a different StatefulSet, or this pod may be
+        /// waiting for other pods that were removed by scaling down.
         private func awaitTurn(_ pod: StatefulSetPod, _ release: PodRelease, _ session: Session) async throws -> Turn {
             let desired: PodRelease.DesiredState? = release.desired
             if let desired, !release.isOwn(desired.set) {
@@ -90,8 +93,8 @@ extension KubernetesCommands {
             }
         }
 
-        /// Restarts this command with the new desired state. It replaces the process instead of exiting, because the
-        /// kubelet delays the restart of a container by up to five minutes.
+        /// Restarts this command after the Helm release has changed its StatefulSet or number of replicas. It replaces
+        /// the process instead of exiting, because the kubelet delays the restart of a container by up to five minutes.
         private func beginAgain(for desired: PodRelease.DesiredState) throws -> Never {
             var words: [[UInt8]] = Terminal.words
             if let replicas = desired.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
@@ -125,15 +128,16 @@ extension KubernetesCommands {
             if let stored = try volume.identity() {
                 try volume.requireOwner(pod, of: stored)
                 if stored.isNewClusterOfOne {
-                    // A restored cluster of one is a quorum by itself, and would serve alongside any cluster of the
-                    // other pods. So wait until those pods have no data.
+                    // A restored single-member cluster has a quorum by itself. If the other pods still had a cluster,
+                    // both would serve. So wait until those pods have no data.
                     try await retrying("to start a restored cluster") { () -> Void? in
                         try await Self.requireBlank(others: pod)
                     }
                 }
                 if volume.hasAppliedRemoval(of: stored) {
-                    // A removed member's server would exit again and again, which Helm 4 takes for a failed step. Keep
-                    // this volume until another pod has a leader: if the other volumes are empty, it is the only copy.
+                    // This member has been removed, so do not start its server. It would exit again and again, which
+                    // Helm 4 treats as a failure. Keep the data until another pod has a leader: if the other pods'
+                    // volumes are empty, this is the only copy.
                     try await retrying("for the cluster that has removed this member") { () -> Void? in
                         if try await session.isRemoved(stored, from: pod) { return () }
                         throw ClientError(
@@ -151,15 +155,15 @@ extension KubernetesCommands {
             return try await BlankPods.announcing(pod.host(of: pod.ordinal)) { try await enter(pod, volume, session) }
         }
 
-        /// Keeps a removed member from rejoining during a shrink. A shrink removes members before their pods are
-        /// deleted, so the deletion of a pod that had joined again could cost the quorum.
+        /// Keeps a removed member from rejoining while the cluster is being scaled down. Members are removed before
+        /// their pods are deleted. If a pod joined again in between, its deletion could cost the quorum.
         private func awaitEndOfShrink(_ pod: StatefulSetPod) async throws {
             let kept: Int? = ProcessInfo.processInfo.environment["MARTLET_KEPT_REPLICAS"].flatMap { Int($0) }
             guard pod.ordinal < kept ?? pod.replicas else {
                 throw CommandFailure(.failed, "this pod's member was removed for a smaller cluster")
             }
-            // Wait for a possible deletion anyway: a rollback runs the hook of chart 0.1.0, which does not set
-            // MARTLET_KEPT_REPLICAS.
+            // Wait anyway, in case this pod is about to be deleted. A rollback to version 0.1.0 of the Helm chart
+            // scales down without setting MARTLET_KEPT_REPLICAS.
             Terminal.note("This pod's member was removed. Unless the pod is deleted, it joins anew in 30 s.")
             try await Task.sleep(for: .seconds(30))
         }

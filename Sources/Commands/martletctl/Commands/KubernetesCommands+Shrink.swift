@@ -55,8 +55,9 @@ extension KubernetesCommands {
                     let isDown = evidence == .lost && error.isTransient
                     var needed = size
                     if case .serving(let members) = evidence { needed = max(size, members) }
-                    // Let a rollback proceed if the quorum is already lost, because it may be the step that ends the
-                    // outage. It must not cause one.
+                    // The members could not be listed, so none can be removed. Refuse to scale down, because that could
+                    // cause an outage. The exception is a Helm rollback when the quorum is already lost, which may end
+                    // the outage.
                     if needed > pod.replicas, !isDown || occasion == .beforeUpgrade {
                         let cause = isDown ? "without a quorum" : "by this job, although the cluster may serve"
                         throw CommandFailure(
@@ -85,8 +86,8 @@ extension KubernetesCommands {
         private static func removeSurplus(of pod: StatefulSetPod, _ client: EtcdClient) async throws {
             try await retrying("to remove members") { () -> Void? in
                 let surplus: [Member] = pod.surplus(among: try await client.members())
-                // Try each surplus member in turn: the cluster may allow removing one that is down, but not one that is
-                // up.
+                // Try each member that is beyond the new number of replicas. The cluster may refuse to remove one that
+                // is up, yet allow removing one that is down.
                 for member in surplus {
                     do { try await client.removeMember(member.id) } catch  where member != surplus.last { continue }
                     Terminal.note("Removed member \(String(member.id, radix: 16)).")
@@ -96,9 +97,9 @@ extension KubernetesCommands {
             }
         }
 
-        /// Returns the error that stops a rollback from replacing the running cluster. It is needed for rollbacks to
-        /// chart 0.2.0, whose pods neither stop when they are replaced nor know that the release has had data. After
-        /// this error Helm deletes no running StatefulSet.
+        /// Returns the error that stops a Helm rollback from replacing the running cluster. After this error, Helm
+        /// deletes no running StatefulSet. Rollbacks to chart 0.2.0 need it: that chart's pods do not stop when they
+        /// are replaced, and do not know that the release has had data.
         private static func refusal(toReplace set: String) -> CommandFailure {
             CommandFailure(
                 .failed,

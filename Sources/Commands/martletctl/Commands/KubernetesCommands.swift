@@ -39,8 +39,8 @@ struct KubernetesCommands: ParsableCommand {
     }
 }
 
-/// Retries `step` until it returns a result, and prints the client errors that it is waiting on. Each step is derived
-/// from the cluster's current members, so a call whose outcome is unknown does no harm.
+/// Retries `step` until it returns a result, and prints the client errors that cause the retries. Each run of `step`
+/// decides what to do from the cluster's current members, so it is safe to repeat after a call with an unknown outcome.
 func retrying<Result>(_ purpose: String, _ step: () async throws -> Result?) async throws -> Result {
     var last: (text: String, time: ContinuousClock.Instant) = ("", .now)
     while true {
@@ -62,9 +62,9 @@ extension Session {
         return ordinals.isEmpty ? nil : try start(settings)
     }
 
-    /// Returns whether the other pods prove that the cluster has removed this member. They may need this member for a
-    /// quorum, so the function waits only for pods that have a leader and do not list the member.
-    /// - Throws: if those pods belong to another cluster, because both clusters would then serve behind one service.
+    /// Returns whether the other pods prove that the cluster has removed this pod's member. It waits only for pods that
+    /// have a leader and do not list the member, because the remaining pods may need this member for a quorum.
+    /// - Throws: if the pods with a leader belong to another cluster. Two clusters would then serve behind one Service.
     func isRemoved(_ stored: StoredIdentity, from pod: StatefulSetPod) async throws -> Bool {
         var brief: EtcdClient.Configuration = try settings
         brief.timeout = .seconds(1)

@@ -23,8 +23,8 @@ struct Lock: ClientCommand {
         try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
         let client: EtcdClient = try session.client
         let program: [Bytes] = Array(operands.dropFirst())
-        // Signals are ignored while the program runs. Ending a script would leave its child processes running without
-        // the lock.
+        // Signals are ignored while the user's program runs under the lock. If a signal ended a script, the script's
+        // child processes would keep running without the lock.
         let isRunning: Shared<Bool> = Shared(false)
         let ignoresSignals: @Sendable () -> Bool = { isRunning.value }
         let status: Int32 = try await untilSignal(unless: ignoresSignals) {

@@ -39,8 +39,8 @@ struct MakeMirror: ClientCommand {
             settings.tls = .init(trustedAuthoritiesFile: destCacert, certificateFile: destCert, keyFile: destKey)
         }
         settings.credentials = try Session.credentials(destUser, destPassword, prompt: "Destination Password: ")
-        // The client waits for a destination that is down, because a restarted mirror would miss the deletions made in
-        // the meantime.
+        // The timeout is very long, so that the command waits for a destination cluster that is down. If the command
+        // exited and were restarted, it would miss the deletions made in the meantime.
         let target: EtcdClient = try session.start(settings).withTimeout(.seconds(365 * 24 * 3600))
         do { _ = try await target.withTimeout(settings.timeout).status() } catch let error as ClientError {
             // Other errors may be specific to the status call. If they are not, the first write reports them.

@@ -9,8 +9,8 @@ internal import MartletUsage
 /// The options that `undo` and `backup get --put-back` share, and the code with which both show their plan, ask for
 /// confirmation and carry it out.
 struct PutBackOptions: ParsableArguments {
-    /// The maximum number of keys that the plan lists for each harmless kind of step. For the other kinds it lists all
-    /// keys.
+    /// The maximum number of keys that the printed plan lists for each routine action, such as restoring a key or
+    /// finding it unchanged. Keys with any other action, and keys whose value is overwritten, are always listed.
     private static let shownChanges: Int = 20
 
     @Flag(help: "Restores keys whose lease has ended. They never expire then: use it for no lock.") var withoutLease:

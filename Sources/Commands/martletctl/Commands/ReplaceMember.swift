@@ -83,8 +83,8 @@ extension MemberCommands {
             }
             if learner || promote { return learner }
             if let old = plan.old { return old.isLearner }
-            // Nothing records the role of a removed member. An even number of voters suggests that it was one of three
-            // or five voters.
+            // The old member is already gone, and nothing records whether it was a voter. If an even number of voters
+            // remains, assume that it was one, because clusters usually have three or five.
             guard plan.voters.count.isMultiple(of: 2) else {
                 throw CommandFailure(
                     .failed,

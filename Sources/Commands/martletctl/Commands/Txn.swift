@@ -57,8 +57,8 @@ struct Txn: ClientCommand {
         throw CommandFailure(.invalidInput, "EOF: each of the three parts ends with an empty line; nothing was sent")
     }
 
-    /// Throws if text follows the third part of the input. Such text means that an extra empty line has moved requests
-    /// into the wrong part.
+    /// Throws if text follows the three parts of a transaction's input: conditions, success requests and failure
+    /// requests. Such text means that an extra empty line has moved requests into the wrong part.
     private static func requireEndOfInput() throws {
         // Do not wait for EOF: a program may keep the pipe open while it waits for the result, which etcdctl allows.
         guard let text = StandardInput.remainingText(unlessSilentFor: .seconds(1)) else { return }

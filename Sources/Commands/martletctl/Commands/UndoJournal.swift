@@ -3,12 +3,12 @@ internal import MartletAdministration
 internal import MartletBackupStores
 internal import MartletStreams
 
-/// Records which keys this user's `undo` commands have deleted. The cluster's history cannot tell those deletions from
-/// deliberate ones, which the undo of an earlier revision must respect.
+/// Records which keys this user's `undo` commands have deleted. Undoing an earlier revision must not bring back a key
+/// that was deleted on purpose later. The cluster's history cannot tell such a deletion from one that `undo` made.
 ///
 /// The file is `martlet/undo-journal` in the user's state directory. Each line has one deletion: its revision, the
-/// key's checksum, and the revision that was undone. Errors in reading or writing the file are ignored, because `undo`
-/// then just leaves such a key alone and names the flag that restores it.
+/// key's checksum, and the revision that was undone. Errors in reading or writing the file are ignored. Without a
+/// record, `undo` just leaves the key deleted, and prints the flag that would restore it.
 struct UndoJournal {
     private static let fileName: String = "undo-journal"
     /// The maximum number of lines in the journal. The oldest lines are dropped first.

@@ -83,15 +83,15 @@ struct Du: ClientCommand {
         try session.printer.show(nil, json: usage.json, table: table) { $0.bytes += table.columns.utf8 }
     }
 
-    /// Asks each endpoint in turn to add up the usage. If none can, reads the keys and adds them up here, which also
-    /// reports the usual errors.
+    /// Asks each endpoint in turn to add up the sizes of the keys. If none can, this process reads the keys and adds
+    /// them up itself. That read also reports ordinary errors, such as a missing permission.
     private func usage(_ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
         let inspector: Inspector = try session.inspector()
         let endpoints: [(endpoint: String, client: EtcdClient)] = try session.client.eachEndpoint
         for (endpoint, client) in endpoints {
             var scaledTimeout: Duration = Self.baseTimeout
-            // The status call comes first, so that a member that is down or paused is skipped before it gets the long
-            // timeout.
+            // Ask for the member's status first. A member that is down or paused is then skipped quickly, instead of
+            // using up the long timeout of the usage request.
             do {
                 scaledTimeout += .seconds(try await client.status().databaseBytes / Self.slowBytesPerSecond)
             } catch let error as ClientError where error.isTransient {

@@ -10,8 +10,8 @@ struct StepParser {
         ])
     }
 
-    /// The parsed commands of earlier lines without flags, keyed by their first word. The argument parser takes 2 ms
-    /// for a line, so later lines without flags reuse its result and replace only the operands.
+    /// A cache of parsed commands that have no flags, keyed by the command's name. The argument parser takes 2 ms for
+    /// each line, so later lines without flags reuse a cached command and replace only its operands.
     private var plainCommands: [[UInt8]: any ParsableCommand] = [:]
 
     mutating func step(_ line: [UInt8]) async throws -> Etcdserverpb_RequestOp {

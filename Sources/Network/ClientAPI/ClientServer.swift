@@ -44,8 +44,8 @@ public final class ClientServer: Sendable {
         public var slowCall = Duration.milliseconds(300)
         /// Whether metrics include the durations of unary calls.
         public var measuresCalls = false
-        /// The tracer that records a span for each unary call, with a child span for each stage of a write if the
-        /// member reports the stages.
+        /// The tracer that records a span for each unary call. A write also gets a child span for each of its stages,
+        /// such as the disk sync, if the member reports their times.
         public var tracer: (any Tracer)?
         /// The callback that receives the audit log's lines, or nil to turn the audit log off.
         package var audit: AuditRecorder.Output?
@@ -55,8 +55,9 @@ public final class ClientServer: Sendable {
         public var requestTimeout = Duration.seconds(7)
         /// The origins of foreign web pages that may call the server. `*` allows all origins.
         public var corsOrigins: [String] = []
-        /// The only host names under which HTTP is served without TLS; `*` allows all. If the list is empty, only
-        /// requests from web pages are restricted: to IP addresses, `localhost` and the advertised names.
+        /// The host names under which HTTP is served without TLS; `*` allows all. If the list is empty, only requests
+        /// from web pages are restricted. Those must address the server by IP address, as `localhost`, or by a host in
+        /// the member's advertised URLs.
         public var allowedHosts: [String] = []
         /// The hosts of the member's advertised URLs.
         package var advertisedNames: [String] = []
@@ -64,8 +65,8 @@ public final class ClientServer: Sendable {
         public var hasGateway = true
         /// The web console, or nil to serve none. The console needs the gateway.
         package var console: Console?
-        /// Fetches the other members' reports for the `peer_connections` health check. If this is nil, the check
-        /// behaves as if no other member answered.
+        /// Fetches status reports from the other members for the `peer_connections` health check. If this is nil, the
+        /// check behaves as if no other member answered.
         package var collectReports: Console.PeerReportFetcher?
         package var tlsFiles: TLSFileReports = TLSFileReports()
         /// Whether other processes may listen on the same ports.
@@ -122,8 +123,8 @@ public final class ClientServer: Sendable {
         let logins = Logins(authentication)
         self.logins = logins
         logins.passwords.start()
-        // Start the range readers now: NIO traps if it cannot create a thread, and that must not happen at the first
-        // long range.
+        // Start the threads that read long ranges now. NIO traps if it cannot create a thread, and that must not happen
+        // later, when a client first asks for a long range.
         _ = rangeReaders
         let services = ServiceSet(
             group: group, member: member, limits: configuration.limits(memory),
@@ -150,7 +151,8 @@ public final class ClientServer: Sendable {
 
     /// Listens for clients, all protocols on one port.
     /// - Parameters:
-    ///   - tls: nil for plain connections; made with ``clientProtocols``, or with ``grpcProtocols`` for gRPC alone.
+    ///   - tls: the TLS settings, or nil for plain connections. Their ALPN protocols must be ``clientProtocols``, or
+    ///     ``grpcProtocols`` to serve only gRPC.
     ///   - acceptsPlain: whether connections without TLS are accepted although `tls` is given.
     ///   - servesHTTP: false for gRPC alone: connections that speak HTTP/1.1 are closed.
     /// - Returns: the address, with the chosen port when 0 was requested.
@@ -180,14 +182,15 @@ public final class ClientServer: Sendable {
         }
     }
 
-    /// Serves gRPC on a connection that was accepted elsewhere, on one of the group's event loops. If the connection
-    /// does not speak HTTP/2, `http1` completes its pipeline. Call this on the channel's event loop.
+    /// Serves gRPC on a connection that another listener has accepted on one of this server's event loops. If the
+    /// client does not speak HTTP/2, `http1` is called to set up the channel's pipeline. Call this on the channel's
+    /// event loop.
     public func install(on channel: any Channel, http1: @escaping @Sendable (any Channel) throws -> Void) throws {
         try grpc.install(on: channel, http1: http1)
     }
 
     /// Listens for clients without gRPC, and serves all HTTP endpoints of a client address.
-    /// - Parameter tls: nil for plain connections; made with ``plainProtocols``.
+    /// - Parameter tls: the TLS settings, with ``plainProtocols`` for ALPN, or nil for plain connections.
     @discardableResult
     package func serveHTTP(
         at address: ListenAddress, tls: ServerTLS? = nil
@@ -196,7 +199,7 @@ public final class ClientServer: Sendable {
     }
 
     /// Listens for HTTP requests, and serves only metrics and health checks.
-    /// - Parameter tls: nil for plain connections; made with ``plainProtocols``.
+    /// - Parameter tls: the TLS settings, with ``plainProtocols`` for ALPN, or nil for plain connections.
     @discardableResult
     package func serveMetrics(
         at address: ListenAddress, tls: ServerTLS? = nil
@@ -242,8 +245,8 @@ public final class ClientServer: Sendable {
         await logins.passwords.shutdown()
     }
 
-    /// Fails the calls that the member has left unanswered. Call this after the member has stopped: a pending call and
-    /// its service retain each other, and would keep the member alive too.
+    /// Fails the calls that the member has left unanswered. Call this after the member has stopped. Otherwise each such
+    /// call forms a retain cycle with its ``CallService``, which keeps the member in memory too.
     package func failPendingCalls() async { await services.failPendingCalls() }
 }
 

@@ -1,17 +1,19 @@
 public import MartletMemberCore
 
-/// The member as the client API sees it: requests are submitted in batches, responses are delivered to a sink.
+/// The interface through which the client API uses the local member. Requests are submitted in batches, and their
+/// responses are delivered to a `ResponseSink` that the caller provides.
 public protocol MemberHandle: Sendable {
-    /// Submits requests, all or none. The responses go to `sink`, one for each request, on any thread: also on the
-    /// caller's, before the call returns.
+    /// Submits either all of the requests or none. `sink` receives one response for each request, on any thread. That
+    /// may be the calling thread, before this method returns.
     /// - Parameter isIdle: whether the caller has no other work until it gets the responses. If so, this call may block
     ///   for as long as a short disk sync.
-    /// - Returns: false when the member's mailbox is full; no request was accepted then, and none gets a response.
+    /// - Returns: false when the member's request queue is full; no request was accepted then, and none gets a
+    ///   response.
     func submit(_ requests: [ClientRequest], sink: any ResponseSink, isIdle: Bool) -> Bool
 
-    /// Requests the current metrics; `body` is called with them on any thread, also on the caller's before the call
-    /// returns, and must not block.
-    /// - Returns: false when the mailbox is full or the member has stopped; `body` is not called then.
+    /// Passes the member's current metrics to `body`, which must not block. It may run on any thread, including the
+    /// calling thread before this method returns.
+    /// - Returns: false when the member's request queue is full or the member has stopped; `body` is not called then.
     @discardableResult
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool
 
@@ -19,6 +21,6 @@ public protocol MemberHandle: Sendable {
     /// should then use another member. Reading it does not wait for the member.
     var servesClients: Bool { get }
 
-    /// The member's state after its last iteration. Does not wait for the member.
+    /// The state that the member published after its last round of work. Reading it does not wait for the member.
     var currentState: MemberState { get }
 }

@@ -5,7 +5,7 @@ internal import NIOCore
 
 /// Owns the gRPC service and the JSON gateway of every event loop. Each is created on its loop when it is first used.
 final class ServiceSet: Sendable {
-    /// The services of one event loop: one for gRPC connections, and the gateway, whose calls have no gRPC connection.
+    /// The objects that serve one event loop's calls: one for gRPC connections, and one for JSON over HTTP.
     private struct Services {
         var grpc: CallService<ServerConnection>?
         var gateway: Gateway?
@@ -40,7 +40,8 @@ final class ServiceSet: Sendable {
         return service
     }
 
-    /// The routes for the HTTP requests of an event loop. Call on that loop, which must be one of the group's.
+    /// Returns the router for an event loop's HTTP requests. Call this on that loop, which must belong to the server's
+    /// event loop group.
     func routes(of eventLoop: any EventLoop, _ endpoints: HTTPEndpoints) -> HTTPRoutes {
         HTTPRoutes(
             endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop),

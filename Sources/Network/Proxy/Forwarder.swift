@@ -9,8 +9,9 @@ final class Forwarder: ChannelInboundHandler {
     private var becameActive: ((Forwarder) -> Void)?
     private var target: (any Channel)?
     private var written: EventLoopFuture<Void>?
-    /// The bytes that arrived before the target was connected. NIO reads a socket that its client has shut down even if
-    /// no read was requested, so this array holds at most the contents of the socket's buffer.
+    /// The bytes that arrived before the connection to forward them to was open. Reading is off until then, but NIO
+    /// still reads a socket that its client has shut down. So this array holds at most the contents of the socket's
+    /// buffer.
     private var early: [ByteBuffer] = []
     private var hasInputEnded: Bool = false
     private var awaitingFirstByte: ((UInt8) -> Void)?
@@ -62,8 +63,8 @@ final class Forwarder: ChannelInboundHandler {
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 
-    /// Flushes the target, and runs `body` when the pending writes have completed. While there is no target this method
-    /// does nothing, and ``begin(from:to:)`` catches up on the missed events later.
+    /// Flushes the channel that bytes are forwarded to, and runs `body` once its pending writes have completed. If that
+    /// channel is not connected yet, this does nothing, and ``begin(from:to:)`` catches up later.
     private func afterWrites(_ body: @escaping @Sendable (_ target: any Channel) -> Void) {
         guard let target else { return }
         target.flush()

@@ -48,8 +48,8 @@ package final class GRPCProxy: Sendable {
         counters.tlsFiles.withLock { $0.append(endpoints.tls.reload) }
         let boxes: [NIOLoopBoundBox<Upstream?>] = group.makeIterator().map { .makeEmptyBox(eventLoop: $0) }
         var client: ClientConfiguration = settings.client
-        // Responses that are still arriving from members are outside the memory budget, so they get a separate limit of
-        // the same size.
+        // The proxy's memory budget does not cover partly received responses from members. Give them a separate limit
+        // of the same size, divided among the event loops.
         client.maxIncompleteBytes = settings.server.memory.parts.bytes / boxes.count
         let upstream: @Sendable (any EventLoop) -> Upstream = { [client] loop in
             guard let box = boxes.first(where: { $0.eventLoop === loop }) else {

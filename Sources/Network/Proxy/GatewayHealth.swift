@@ -34,7 +34,8 @@ package struct GatewayHealth {
         var ended: NIODeadline? = .distantPast
         /// The failure of the last completed probe, or nil if that probe succeeded.
         var fault: Fault?
-        /// The time of the earliest probe failure that has not been counted as a strike, or nil if there is none.
+        /// The time of the earliest probe failure that has not yet been counted against this member in `strikes`, or
+        /// nil if there is none.
         var failed: NIODeadline?
         var strikes: Int = 0
         var isUnfit: Bool = false
@@ -42,8 +43,8 @@ package struct GatewayHealth {
         /// Whether a client was connected to the member after its last probe was sent.
         var hasNewClient: Bool = false
 
-        /// The time at which the probe in flight becomes overdue. It is nil if no probe is in flight or the member is
-        /// already unfit.
+        /// The time from which the unanswered probe counts as too slow. It is nil if no probe is in flight, or if the
+        /// gateway already avoids this member.
         var overdue: NIODeadline? { ended == nil && !isUnfit ? sent + GatewayHealth.quickTime : nil }
     }
 
@@ -53,7 +54,7 @@ package struct GatewayHealth {
 
     private var members: [Member]
 
-    /// - Parameter unfit: the members that were avoided when the probes last stopped.
+    /// - Parameter unfit: the indexes of the members that the gateway was avoiding when it last stopped probing.
     package init(count: Int, unfit: Set<Int> = []) { members = (0..<count).map { Member(isUnfit: unfit.contains($0)) } }
 
     /// The indexes of the members to try last. The set is empty while all members fail, because none is worse than
@@ -82,7 +83,8 @@ package struct GatewayHealth {
     package mutating func probeEnded(_ index: Int, with fault: Fault?, at now: NIODeadline) -> [Action] {
         let member: Member = members[index]
         if let fault {
-            // The previous failure had no witness, so the count of consecutive strikes starts again.
+            // If no other member has shown that the cluster was serving after this member's previous failure, restart
+            // the count of consecutive failures.
             if member.failed != nil { members[index].strikes = 0 }
             members[index].ended = now
             members[index].fault = fault
@@ -92,16 +94,16 @@ package struct GatewayHealth {
         members[index] = Member(sent: member.sent, ended: now, hasNewClient: member.hasNewClient)
         var actions: [Action] = []
         for other in members.indices where other != index {
-            // Members that refused probes at the same time were all waiting for a leader. One of them has to recover
-            // first, which is no evidence against the others.
+            // If this member and the other both refused their probes, both were waiting for a leader. One has to
+            // recover first, so do not hold that failure against the other member.
             if member.fault != nil, members[other].fault?.isTimeout == false { members[other].failed = nil }
             actions += judge(other, byProbeSent: member.sent, isQuick: now - member.sent <= Self.quickTime)
         }
         return actions
     }
 
-    /// Updates the state of the member at `index`, given that another member has successfully answered a probe sent at
-    /// `sent`.
+    /// Decides whether to avoid or disconnect the member at `index`. It is called when a different member has
+    /// successfully answered a probe that was sent at `sent`.
     private mutating func judge(_ index: Int, byProbeSent sent: NIODeadline, isQuick: Bool) -> [Action] {
         if let overdue = members[index].overdue, overdue <= sent { members[index].isUnfit = true }
         guard let fault = members[index].fault, let failed = members[index].failed, failed <= sent else { return [] }
@@ -119,7 +121,8 @@ package struct GatewayHealth {
     private func nextProbe(of index: Int) -> NIODeadline? {
         let member: Member = members[index]
         guard let ended = member.ended else { return nil }
-        // A failure without a witness may be caused by an election, so probe again soon to see when it ends.
+        // Until another member is seen to serve, this member's failure may just be an election. So probe again soon, to
+        // see when the election ends.
         guard member.fault == nil else { return ended + (member.isUnfit ? Self.pause : Self.quickTime) }
         let doubts: [NIODeadline] = members.flatMap { [$0.failed, $0.overdue] }.compactMap { $0 }
         let regular: NIODeadline = ended + (member.hasNewClient ? Self.quickTime : Self.pause)

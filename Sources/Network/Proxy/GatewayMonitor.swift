@@ -33,8 +33,8 @@ final class GatewayMonitor: Sendable {
     }
 
     private static let probeTime: TimeAmount = .seconds(2)
-    /// Probing continues at least this long after a new connection, so that unfit members are also detected when
-    /// clients connect only briefly.
+    /// After a client connects, the gateway probes the members for at least this long. That way it detects a failing
+    /// member even if clients connect only briefly.
     private static let shortestRun: TimeAmount = .seconds(4)
 
     private let urls: [ServerURL]
@@ -88,8 +88,8 @@ final class GatewayMonitor: Sendable {
             return
         }
         let probes: [GatewayHealth.Action] = run.health.tick(at: now)
-        // Set the timer before performing the actions: a probe that fails at once re-enters this method, and sets a
-        // newer timer.
+        // Set the timer before sending any probe. A probe that fails at once re-enters this method and sets a newer
+        // timer, which must not be overwritten.
         if let next = run.health.nextTick {
             run.timer = run.loop.assumeIsolated().scheduleTask(deadline: max(next, now)) { [self] in advance(run) }
         }

@@ -20,7 +20,8 @@ final class Renewals {
 
     private let upstream: Upstream
     private let counters: ProxyCounters
-    /// For each renewal in flight, the requests that arrived after it was sent and that wait for the next renewal.
+    /// For each lease renewal in flight, the clients' keep-alive requests that arrived after it was sent. They wait for
+    /// the next renewal.
     private var waiting: [Key: [Waiter]] = [:]
 
     init(_ upstream: Upstream, _ counters: ProxyCounters) {

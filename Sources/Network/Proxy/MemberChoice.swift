@@ -6,9 +6,9 @@ internal import NIOCore
 /// Chooses the member that receives the calls of one event loop, and fails over to another member when necessary. It is
 /// used only on that loop.
 ///
-/// Sending new calls to another member does no harm, so one failed probe suffices for that. Disconnecting from a member
-/// fails its open calls, and an idle watch may then find its revision compacted. So the proxy disconnects only from a
-/// member that fails again after another member has served.
+/// New calls go to another member after one failed probe, because that does no harm. Disconnecting is worse: it fails
+/// the open calls, and an idle watch may then find its revision compacted. So the proxy disconnects only if a member
+/// fails a second probe, after another member has passed one.
 final class MemberChoice {
     /// The initial timeout of a probe, and also the pause between two probes.
     private static let probeTimeout: TimeAmount = .seconds(1)
@@ -16,19 +16,19 @@ final class MemberChoice {
     private static let maxProbeTimeout: TimeAmount = .seconds(4)
     /// The proxy leaves a slow member only if another member answers at least this many times faster.
     private static let slownessRatio: Int64 = 4
-    /// A member that stays silent this long after a call gets a health check. If it stays silent this long again, the
-    /// proxy looks for another member for new calls.
+    /// If a member sends nothing for this long after a call, the proxy sends it a health check. After the same time
+    /// again without a reply, the proxy looks for another member for new calls.
     private static let silenceTimeout: TimeAmount = .milliseconds(250)
 
     private let loop: any EventLoop
     private let endpoints: Endpoints
     private let search: MemberSearch
     private let logger: Logger
-    /// The links to the current member, and to former members that still have open calls.
+    /// The connection pools for the member that gets new calls, and for earlier members that still have open calls.
     private var links: [MemberLink] = []
     private var current: MemberLink?
-    /// A harmless copy of a client's write that has failed since the last probe. The next probe uses it to test whether
-    /// the member accepts writes.
+    /// A transaction that imitates a client's recently failed write but changes no key. The next probe sends it to test
+    /// whether the member accepts writes.
     private var pendingTrial: TrialWrite?
     /// The timeout of each request that ``connect(_:)`` sends to an endpoint. It doubles after a failure.
     private var connectTimeout: TimeAmount = MemberChoice.probeTimeout
@@ -123,9 +123,9 @@ final class MemberChoice {
 
     /// Starts a timer that detects a member that has stopped responding.
     ///
-    /// A member that is still silent when another member has answered gets no new calls. If the other member also
-    /// serves linearizable reads, the silent member's open calls are failed a second later. A member that is merely
-    /// distant or slow has sent something by then.
+    /// If the member stays silent while another one answers, new calls go to the other one. If that one also serves
+    /// linearizable reads, the proxy waits one more second and then fails the silent member's open calls. A member that
+    /// is merely distant or slow will have sent something by then.
     private func awaitAnswer(from link: MemberLink) {
         guard !exchange(&link.isAwaitingAnswer, with: true) else { return }
         let start: NIODeadline = .now()
@@ -151,7 +151,7 @@ final class MemberChoice {
         }
     }
 
-    /// Probes a member periodically for as long as its link is in use.
+    /// Probes a member periodically for as long as the proxy uses its connections to that member.
     /// - Parameter isOtherServing: whether this member's last probe failed and another member has served since then.
     private func watch(_ link: MemberLink, within time: TimeAmount = probeTimeout, isOtherServing: Bool = false) {
         loop.assumeIsolated().scheduleTask(in: Self.probeTimeout) { [self] in
@@ -183,8 +183,9 @@ final class MemberChoice {
         }
     }
 
-    /// Tests the current member with the pending trial write, if any. A member that serves reads but fails the write
-    /// keeps its open calls, while new calls go to a member that accepts the write.
+    /// If a client's write has failed recently, tests the member with a similar write that changes no key. If the
+    /// member fails the test, new calls go to a member that passes it. Open calls stay, because the member still serves
+    /// reads.
     private func checkWrites(at link: MemberLink) {
         guard link === current, let change = pendingTrial.take(), let probe = link.probe else { return watch(link) }
         probe.attempt(change, within: Self.probeTimeout) { [self] fault in

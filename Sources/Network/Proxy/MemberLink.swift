@@ -7,15 +7,16 @@ internal import NIOCore
 final class MemberLink {
     private struct Entry {
         let probe: MemberProbe
-        /// The number of stream resets that are so old that the member no longer counts them against its limit.
+        /// How many of this connection's HTTP/2 stream resets are too old to count against the member's rate limit on
+        /// resets.
         var expiredResets: Int = 0
 
         var connection: GRPCClientConnection { probe.connection }
     }
 
-    /// The limit on the sum of a connection's open calls and recent stream resets. Clients can make the proxy reset all
-    /// open calls at once, and after 10,000 resets plus 1,000 a second a member closes the connection, which also fails
-    /// the calls of all other clients.
+    /// The limit on a connection's open calls plus its recent HTTP/2 stream resets. Open calls count because clients
+    /// can make the proxy reset them all at once. A member allows 10,000 resets plus 1,000 a second. Beyond that it
+    /// closes the connection, which fails the calls of all other clients too.
     private static let resetBudget: Int = 5_000
     private static let resetsPerSecond: Int = 500
     private static let connectionLimit: Int = 1_000
@@ -44,7 +45,7 @@ final class MemberLink {
         }?.connection
     }
 
-    /// The probe of a connection that still takes calls, or nil if the link has no such connection.
+    /// Makes test calls on one of the connections to the member. It is nil if no connection accepts calls any more.
     var probe: MemberProbe? { entries.first { $0.connection.takesCalls }?.probe }
 
     /// Closes the connections that are no longer needed, and expires old stream resets. Must be called at most once a

@@ -14,8 +14,8 @@ final class MemberProbe {
         $0.key = Data("health".utf8)
         $0.countOnly = true
     }.bytes
-    /// A header with an invalid value that tells Martlet from etcd: etcd ignores the header, and Martlet refuses the
-    /// call with an error that names it.
+    /// A header with an invalid value, sent to find out whether a member runs Martlet or etcd. etcd ignores the header,
+    /// while Martlet refuses the call with an error that names the header.
     private static let marker: (name: String, value: String) = ("martlet-max-staleness-ms", "probe")
     private static let missingUser: [EtcdError?] = [.userEmpty, .permissionDenied]
 
@@ -46,10 +46,10 @@ final class MemberProbe {
     /// Makes a linearizable read, which shows that the member reaches a quorum, has applied the committed entries, and
     /// accepts clients.
     ///
-    /// The proxy has no user of its own. etcd checks the user only after the quorum has confirmed the read, so its
-    /// authentication error is as good as a response. Martlet refuses such a read at once, and writes the refusal to
-    /// its audit log. So Martlet is probed with `AuthStatus` instead, which needs no user and is a linearizable read
-    /// there. etcd would write that call to its raft log.
+    /// The proxy has no user of its own. An etcd member is probed with `Range`. It checks the user only after a quorum
+    /// has confirmed the read, so an authentication error counts as success. A Martlet member would refuse that `Range`
+    /// at once and audit the refusal, so it is probed with `AuthStatus`, which needs no user. `AuthStatus` is a
+    /// linearizable read in Martlet, whereas etcd would write it to the raft log.
     /// - Parameter finish: receives the failure, or nil if the member serves.
     func read(within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
         let end: NIODeadline = .now() + time
@@ -67,7 +67,7 @@ final class MemberProbe {
         }
     }
 
-    /// Sends a trial write to the member.
+    /// Tests whether the member accepts writes, with a transaction that changes no key.
     /// - Parameter finish: receives the failure, or nil if the member would have accepted the write.
     func attempt(_ change: TrialWrite, within time: TimeAmount, _ finish: @escaping (GRPCStatus?) -> Void) {
         call("/etcdserverpb.KV/Txn", change.request, change.caller.headers, until: .now() + time) { finish($0.failure) }
@@ -88,7 +88,8 @@ struct TrialWrite {
     let caller: Caller
     let request: [UInt8]
 
-    /// Creates the trial for a client's `Put` or `Txn` request. Returns nil if the request puts no key.
+    /// Creates a test transaction that imitates a client's `Put` or `Txn` request but changes no key. Returns nil if
+    /// the request puts no key.
     init?(like message: [UInt8], to path: String, as caller: Caller) {
         func key(in txn: Etcdserverpb_TxnRequest?) -> Data? {
             ((txn?.success ?? []) + (txn?.failure ?? [])).lazy.map(\.requestPut.key).first { !$0.isEmpty }

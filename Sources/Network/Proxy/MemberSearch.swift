@@ -4,8 +4,8 @@ internal import MartletConnections
 internal import MartletHTTP2
 internal import NIOCore
 
-/// Finds a member that meets a need by probing the endpoints one after the other, each on a new connection. It is used
-/// on one event loop.
+/// Finds a member that can do what the proxy needs: answer at all, serve reads, or accept a write. It probes the
+/// endpoints one after the other, each on a new connection. It is used on one event loop.
 final class MemberSearch {
     enum Need {
         case answer
@@ -44,7 +44,7 @@ final class MemberSearch {
     /// Probes `urls` in turn until one of them meets `need`, and passes the best member found to `finish`.
     /// - Parameters:
     ///   - time: the timeout of each call to an endpoint.
-    ///   - least: the lowest rank that is acceptable if no endpoint meets the need.
+    ///   - least: the lowest level of service to settle for if no endpoint meets `need`.
     ///   - best: the best acceptable member found so far; set by the recursive calls.
     func find(
         _ need: Need, among urls: [ServerURL], within time: TimeAmount, orAtLeast least: Rank = .meetsNeed,
@@ -72,7 +72,8 @@ final class MemberSearch {
     }
 
     /// Connects to one endpoint and probes it.
-    /// - Parameter finish: receives the member if it answers, and the reason if it does not meet the need.
+    /// - Parameter finish: receives the member, or nil if it does not answer. The second argument says why the member
+    ///   does not meet `need`, and is nil if it does.
     private func examine(
         _ url: ServerURL, for need: Need, within time: TimeAmount, _ finish: @escaping (Found?, String?) -> Void
     ) {

@@ -117,8 +117,8 @@ struct Namespace {
 
     private func add(txn: inout Etcdserverpb_TxnRequest) {
         for (index, compare) in txn.compare.enumerated() {
-            // Unlike in a request, an empty key is valid in a comparison. Without the prefix, its range would begin
-            // before the namespace.
+            // Add the namespace's prefix even to an empty key, which is valid in a comparison. Otherwise the compared
+            // range would begin outside the namespace.
             txn.compare[index].key = prefix + compare.key
             txn.compare[index].rangeEnd = added(compare.key, compare.rangeEnd).1
         }

@@ -11,8 +11,8 @@ final class ProxyCounters: Sendable {
 
     private let values: Mutex<[Int]> = Mutex([0, 0, 0, 0])
 
-    /// One function for each listener's TLS files, and one for the files used to dial members. Each starts a reload of
-    /// changed files and returns their status.
+    /// Functions that start a reload of changed TLS files and return the files' status. There is one for each listener,
+    /// and one for the connections to members.
     let tlsFiles: Mutex<[@Sendable () -> [ReloadStatus]]> = Mutex([])
 
     func add(_ amount: Int, to figure: Figure) { values.withLock { $0[figure.rawValue] += amount } }
@@ -58,8 +58,8 @@ final class ProxyCounters: Sendable {
 final class ProxyPages: ChannelInboundHandler {
     typealias InboundIn = HTTPServerRequestPart
 
-    /// How long `/health` waits for a member that serves. The limit is needed because a search takes longer when all
-    /// members hang.
+    /// How long `/health` waits to find a working member. Without this limit, trying each member in turn would take
+    /// longer when all of them hang.
     private static let healthTime: TimeAmount = .seconds(5)
     private static let metricsType: String = "text/plain; version=0.0.4"
 

@@ -63,9 +63,9 @@ final class ProxyService: GRPCService {
     private let renewals: Renewals
     private let memory: MemoryShare
     private var calls: [CallKey: any ProxiedCall] = [:]
-    /// For each connection, the bytes held by long-lived calls (locks, campaigns and streamed responses), which may
-    /// last until their own client makes another call. They do not count as the connection's work in progress, or that
-    /// other call would wait behind them.
+    /// The bytes held by each connection's long-lived calls: locks, campaigns and streamed responses. Such a call may
+    /// end only when its client makes another call, such as `Unlock`. So these bytes do not count against the
+    /// connection's limit on work in progress, which could block that other call.
     private var lastingBytes: [UInt32: Int] = [:]
 
     init(_ settings: GRPCProxy.Settings, _ upstream: Upstream, _ counters: ProxyCounters, memory: MemoryBudget) {
@@ -85,8 +85,8 @@ final class ProxyService: GRPCService {
         return Self.methods[number].definition.clientStreaming ? .streaming(number) : .unary(number)
     }
 
-    /// Rewords the error for a response that exceeds the proxy's size limit. gRPC uses the same text when a member
-    /// refuses an oversized request, and clients would assume that case.
+    /// Rewords the error for a response that exceeds the proxy's size limit. gRPC's own text is the same as for an
+    /// oversized request, so clients would wrongly conclude that the member had refused the request.
     func clientStatus(for status: GRPCStatus) -> GRPCStatus {
         let limit: Int = settings.client.maxMessageBytes
         guard status.message.hasSuffix(" vs. \(limit))"), status.answer == .anyRequestTooLarge else { return status }

@@ -3,9 +3,9 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// A call to a member that the proxy retries until it succeeds. The proxy makes it for one message of a client's
-/// stream, and it must be safe to retry. A failure would end the client's stream with all its watches or leases, so the
-/// retries continue through a stall, an election and a switch to another member.
+/// A call to a member that the proxy retries until it succeeds, so the call must be safe to repeat. It serves one
+/// message on a client's watch or keep-alive stream. Giving up would end that whole stream, so the retries continue
+/// through a stall, an election and a switch to another member.
 final class RetryingCall {
     private static let attemptTime: TimeAmount = .seconds(10)
 
@@ -43,7 +43,7 @@ final class RetryingCall {
         upstream.repeatedCalls[ObjectIdentifier(self)] = nil
     }
 
-    /// Cancels the attempt in flight at the former member, and sends the call again to the current member.
+    /// Cancels the attempt in flight and sends the call again. Called when the proxy has switched to another member.
     func move() {
         guard attempt?.isOpen == true else { return }
         attempt.take()?.cancel()

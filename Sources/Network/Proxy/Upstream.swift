@@ -46,8 +46,8 @@ final class Upstream {
     /// How long a call waits while no endpoint answers. A member that is restarting is back within this time.
     private static let longestWait: TimeAmount = .seconds(10)
     static let retryInterval: TimeAmount = .milliseconds(200)
-    /// How long no member must have served before a client's stream gets an error. This is longer than an election
-    /// takes.
+    /// A client's stream gets an error only after the proxy has found no working member for this long. An election
+    /// takes less time.
     private static let electionTime: TimeAmount = .seconds(4)
     private static let serviceCheck: (time: TimeAmount, pause: TimeAmount) = (.seconds(2), .milliseconds(500))
 
@@ -72,7 +72,8 @@ final class Upstream {
         choice.didMove = { [unowned self] in for call in Array(repeatedCalls.values) { call.move() } }
     }
 
-    /// Waits until the current member is one that serves. All waiting callers share the same probes.
+    /// Waits until the proxy is connected to a member that serves linearizable reads. Concurrent callers share the same
+    /// probes.
     /// - Parameter finish: receives nil on success, or the reason if no member has served within `timeout`.
     func awaitService(for timeout: TimeAmount = electionTime, _ finish: @escaping (GRPCStatus?) -> Void) {
         awaitingService.append((.now() + timeout, finish))

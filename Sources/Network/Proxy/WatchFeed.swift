@@ -4,14 +4,15 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// One watch of a client. It receives its events from a `WatchFeed`, which it may share with other watchers.
+/// One watch of a proxy's client. Its events come from a `WatchFeed`, a watch that the proxy has open at the member and
+/// that several clients may share.
 final class Watcher {
-    /// The properties that watches must have in common to share a feed. The auth token is one of them, so no event
-    /// passes between users.
+    /// The properties that clients' watches must have in common to share one watch at the member. They include the auth
+    /// token, so that no user gets events that were meant for another.
     struct Subject: Hashable {
         var caller: Caller
-        /// The create request with the namespace added to its keys, and without the watch ID, the start revision and
-        /// the options for progress and fragments.
+        /// The client's request to create the watch, with the proxy's `--namespace` prefix added to its keys. The watch
+        /// ID, the start revision and the options for progress and fragments are left out.
         var request: Etcdserverpb_WatchCreateRequest
     }
 
@@ -23,8 +24,8 @@ final class Watcher {
     let stream: WatchStream
     /// The first revision that has not been sent to the client yet.
     var next: Int64
-    /// The feed that delivers this watcher's events, or nil while the watcher is paused because its client reads too
-    /// slowly.
+    /// The proxy's watch at the member from which this client gets its events. It is nil while delivery is paused
+    /// because the client reads too slowly.
     fileprivate(set) weak var feed: WatchFeed?
 
     init(id: Int64, _ subject: Subject, _ request: Etcdserverpb_WatchCreateRequest, next: Int64, on stream: WatchStream)
@@ -46,8 +47,8 @@ final class Watcher {
 /// The proxy stores no events. A watcher that lags gets a feed of its own, which reads from the member's history. That
 /// feed is merged with another one when both have reached the same revision.
 final class WatchFeeds {
-    /// `limit` is how long no member must have served before the streams that require a leader are ended. `pause` is
-    /// the time between two probes.
+    /// Watch streams that require a leader are ended once the proxy has found no working member for the time `limit`.
+    /// `pause` is the time between two probes of the cluster.
     private static let outage: (limit: TimeAmount, pause: TimeAmount) = (.seconds(20), .seconds(5))
     /// The timeout of a probe, which is long enough for a cluster that is merely slow.
     private static let probeTime: TimeAmount = .seconds(8)
@@ -94,13 +95,14 @@ final class WatchFeeds {
     }
 }
 
-/// One watch at the member, shared by the watchers that have the same subject and need no revision before `next`.
+/// One watch that the proxy has open at the member. It serves all clients' watches that have the same keys, options and
+/// auth token, and that need no revision before `next`.
 final class WatchFeed {
     private let subject: Watcher.Subject
     private unowned let all: WatchFeeds
     private(set) var next: Int64
-    /// The revision after the member's last answer to a progress request, from which the watch resumes after a
-    /// reconnect. It is not used to filter events, because an old etcd may send that answer ahead of the events.
+    /// The revision at which to resume the watch after a reconnect: one past the member's last answer to a progress
+    /// request. It is not used to filter events, because an old etcd may send that answer ahead of earlier events.
     private var confirmed: Int64 = 0
     private var watchers: [ObjectIdentifier: Watcher] = [:]
     private var call: UpstreamCall?
@@ -164,8 +166,8 @@ final class WatchFeed {
     private func lost(_ status: GRPCStatus) {
         call = nil
         if status.isTooLarge {
-            // A retry would get the same oversized response, so cancel the watchers. Those that need only later
-            // revisions may be unaffected, and get a new feed.
+            // A retry would get the same oversized response, so cancel the clients' watches. A client that needs only
+            // later revisions may be unaffected, and is moved to another watch at the member.
             let cause: Etcdserverpb_WatchResponse = .with { $0.cancelReason = status.cancelReason }
             return dissolve(as: cause, keepingFrom: next == .max ? nil : next + 1)
         }
@@ -216,7 +218,8 @@ final class WatchFeed {
         confirmed = 0
         let bytes: [UInt8] = shared.bytes
         all.counters.add(shared.events.count * (watchers.count - 1), to: .mergedEvents)
-        // Iterate over a copy: during delivery watchers can detach, and their streams can close.
+        // Iterate over a copy, because delivering an event can pause a watcher or close its stream, which removes it
+        // from `watchers`.
         for watcher in Array(watchers.values) where watcher.feed === self {
             watcher.stream.deliver(shared, bytes, through: last, to: watcher)
         }
@@ -235,9 +238,9 @@ final class WatchFeed {
         dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
     }
 
-    /// Cancels the watchers of this feed, but leaves their streams open.
-    /// - Parameter revision: a watcher that needs only this revision or later ones has lost no events, and is attached
-    ///   to another feed instead.
+    /// Cancels the clients' watches that share this watch at the member, but leaves the clients' streams open.
+    /// - Parameter revision: a client that needs only this revision or later ones has lost no events. It is moved to
+    ///   another watch at the member instead of being cancelled.
     private func dissolve(as cause: Etcdserverpb_WatchResponse, keepingFrom revision: Int64?) {
         let leaving: [Watcher] = Array(watchers.values)
         for watcher in leaving { watcher.detach() }

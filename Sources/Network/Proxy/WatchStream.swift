@@ -4,8 +4,8 @@ internal import MartletHTTP2
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// Serves one client's `Watch` stream: it creates and cancels the client's watchers, and sends them the events of their
-/// feeds.
+/// Serves one client's `Watch` stream at the proxy. It creates and cancels the client's watches, and forwards their
+/// events from the watches that the proxy has open at the member.
 final class WatchStream: ProxiedCall {
     /// When this many bytes are unsent, the stream's watchers pause until the whole backlog has been written.
     private static let backlogLimit: Int = 8 << 20
@@ -77,9 +77,9 @@ final class WatchStream: ProxiedCall {
 
     // MARK: Creating and cancelling
 
-    /// Starts to create a watch by asking the member whether the user may read its keys now. The check is needed
-    /// because the watch may join a feed that was opened before the user lost that permission. The range is in the
-    /// untaken branch of a transaction, where its permissions are checked but nothing is read.
+    /// Starts to create a client's watch by asking the member whether the user may read its keys now. The check is
+    /// needed because the client may come to share a watch that the proxy opened before the user lost that permission.
+    /// The check is a transaction with a range in its untaken branch, so permissions are checked but nothing is read.
     private func create(_ request: Etcdserverpb_WatchCreateRequest) {
         var subject: Watcher.Subject = Watcher.Subject(caller: downstream.caller, request: .init())
         (subject.request.key, subject.request.rangeEnd) = feeds.namespace.added(
@@ -178,7 +178,8 @@ final class WatchStream: ProxiedCall {
 
     // MARK: Events and progress
 
-    /// Sends a feed's response to one watcher, or pauses the watcher if the client reads too slowly.
+    /// Forwards a watch response from the member to one client's watch, or pauses that watch if the client reads too
+    /// slowly.
     /// - Parameters:
     ///   - response: the events, or none for a progress notification. It has no watch ID.
     ///   - bytes: the encoded `response`.

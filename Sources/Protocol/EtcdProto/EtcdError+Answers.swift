@@ -32,8 +32,7 @@ extension EtcdError {
         .noSpace,
     ]
 
-    /// The alternative codes and texts with which some etcd releases or a proxy send an error, each with the error
-    /// meant.
+    /// Maps each alternative code or text that some etcd release or a proxy sends to the error that it stands for.
     package static let variants: [(sent: EtcdError, meant: EtcdError)] = [
         (EtcdError(.resourceExhausted, tooManyRequests.message), .tooManyRequests),
         (EtcdError(.failedPrecondition, notEnoughStartedMembers.message), .notEnoughStartedMembers),

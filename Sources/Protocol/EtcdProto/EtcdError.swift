@@ -146,14 +146,15 @@ extension EtcdError {
     /// The error for a call that had no effect and should go to another member. etcd's Go client retries a write or a
     /// transaction at another member only after this code with exactly this text.
     package static let retryElsewhere: EtcdError = EtcdError(.unavailable, "there is no connection available")
-    /// The error of a quarantined member. Its code makes clients retry at another member.
+    /// The error of a member that has stopped serving because its data differ from the other members'. Its code makes
+    /// clients retry at another member.
     public static let quarantined: EtcdError = EtcdError(
         .unavailable, "martlet: this member is in quarantine: its data differ from those of the other members")
     /// The error for a request that needs a record which this member cannot read. A write may have been applied.
     package static let damagedPage: EtcdError = EtcdError(
         .dataLoss, "martlet: the request needs a damaged page of this member's database")
-    /// The variant of `damagedPage` for when another member may still have the record. Its code makes clients retry
-    /// there.
+    /// The error for a damaged database page when another member may still have the record. Its code makes clients
+    /// retry at another member.
     package static let damagedPageHere: EtcdError = EtcdError(.unavailable, damagedPage.message)
     /// The error of a member that is still catching up. It appears only in the `errors` of a `Status` response.
     package static let notCaughtUp: EtcdError = EtcdError(
@@ -162,8 +163,9 @@ extension EtcdError {
         .unavailable, "martlet: the disk of this member is stalled or full; use another member")
     package static let logStalled: EtcdError = EtcdError(
         .unavailable, "martlet: the WAL of this member is stalled or full, so it counts for no quorum")
-    /// The error for a snapshot or hash that a full disk keeps from being current. The code is not `UNAVAILABLE`,
-    /// because `etcdctl snapshot save` would then retry at the same member forever.
+    /// The error for a `Snapshot` or hash request when a full disk has kept the newest changes out of the database
+    /// file. The code is not `UNAVAILABLE`, because `etcdctl snapshot save` would then retry at the same member
+    /// forever.
     package static let fileBehindOnFullDisk: EtcdError = EtcdError(
         .resourceExhausted,
         "martlet: the disk of this member is full, and its database file lacks the newest changes; free space, "

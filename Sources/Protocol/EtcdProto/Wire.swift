@@ -1,7 +1,7 @@
 public import Base
 
-/// This file implements the protobuf wire format for `WireMessage`, and for the few messages whose bytes are hashed,
-/// chained or on the hot path. All other messages use the generated code. Format:
+/// This file implements the protobuf wire format for `WireMessage`, and for the few messages that are on the hot path,
+/// or whose bytes go into a hash or a chain of checksums. All other messages use the generated code. Format:
 /// https://protobuf.dev/programming-guides/encoding
 
 /// An error in the encoding of a protobuf message.
@@ -56,7 +56,7 @@ public enum WireForm: UInt8, Sendable, Comparable {
 public struct WireCursor: Sendable {
     public private(set) var offset: Int
     public let end: Int
-    /// The form of the message according to the varints, tags and groups read so far.
+    /// How the varints, tags and groups read so far compare with what etcd's encoder would produce.
     public internal(set) var form = WireForm.canonical
 
     public init(_ range: Range<Int>) {
@@ -125,8 +125,8 @@ public struct WireCursor: Sendable {
     /// Groups nested deeper than this are refused by google.golang.org/protobuf.
     private static let groupDepthLimit = 10_000
 
-    /// Skips a group whose start tag has been read. gogo/protobuf only counts starts and ends; the newer library
-    /// requires matching field numbers.
+    /// Skips a group whose start tag has been read. gogo/protobuf only counts start and end tags, while
+    /// google.golang.org/protobuf also requires their field numbers to match.
     private mutating func skipGroup(_ field: Int32, from start: Int, in bytes: Span<UInt8>) throws(WireError) {
         var open = [field]
         while let innermost = open.last {
@@ -228,8 +228,8 @@ public enum Wire {
         appendVarint(UInt64(count), behind: UInt64(field) << 3 | 2, to: &out)
     }
 
-    /// Appends a tag followed by a varint. Up to three bytes are appended one by one, which is faster. A longer field
-    /// is appended as one word, together with its tag.
+    /// Appends a tag followed by a varint. If they take up to three bytes together, appending byte by byte is fastest.
+    /// Longer ones are packed into one word and appended at once.
     @inlinable static func appendVarint(_ value: UInt64, behind tag: UInt64, to out: inout [UInt8]) {
         guard tag < 0x80, value < 1 << 49 else {
             appendVarint(tag, to: &out)

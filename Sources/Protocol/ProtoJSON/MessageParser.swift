@@ -5,8 +5,8 @@ internal import MartletEtcdProto
 ///
 /// It follows <https://protobuf.dev/programming-guides/json>: both spellings of a field's name, 64-bit integers as
 /// strings or numbers, bytes in either alphabet of Base64, enums by name or number, `null` for a field that is not
-/// given. Unknown fields and names of values are ignored. A field that is given twice, or two members of a oneof, are
-/// refused.
+/// given. Unknown fields and unknown enum names are ignored. It is an error to give a field twice, or two fields of the
+/// same oneof.
 ///
 /// Fields are written in the order of the JSON text, and not at all when they have their default value.
 package struct MessageParser {

@@ -33,9 +33,9 @@ package struct MessagePrinter: Sendable {
     package init(_ catalog: MessageCatalog) { self.catalog = catalog }
 
     /// Starts printing a new message.
-    /// - Parameter range: the message's position in the bytes passed to ``write(_:to:limit:)``. For a message in
-    ///   pieces, the range may extend beyond those bytes, provided that each piece ends between two fields, at any
-    ///   depth. See ``leavePiece(of:)``.
+    /// - Parameter range: the message's position in the bytes passed to ``write(_:to:limit:)``. If the message is
+    ///   passed in several pieces, the range may extend beyond the first piece. Each piece must end between two fields,
+    ///   which may be fields of a nested message. See ``leavePiece(of:)``.
     package mutating func begin(_ type: MessageCatalog.MessageType, _ range: Range<Int>, to out: inout [UInt8]) {
         frames.removeAll(keepingCapacity: true)
         beginMessage(type, range, to: &out)

@@ -8,7 +8,8 @@ public import RaftCore
 // encoded, because only local messages use them.
 
 extension Message {
-    /// Appends the encoding of a message to a peer. Traps if the message is local.
+    /// Appends this message's protobuf encoding, for sending to a peer. Traps if raft uses the message's type only
+    /// within a node.
     public func encode(to out: inout [UInt8]) {
         precondition(!type.isLocal, "\(type) is local and cannot be sent to a peer")
         Wire.appendVarintField(1, UInt64(type.rawValue), to: &out)

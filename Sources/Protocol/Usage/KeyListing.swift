@@ -7,8 +7,8 @@ package import Base
 /// nil. Subdirectories are skipped, so a level takes at most one read per entry, however many keys there are.
 package struct KeyListing: Sendable {
     package static let path: String = "/martlet/v1/keys"
-    /// The number of keys after which a search ends its page and reports where to continue. `searchedBytes` is the same
-    /// limit in bytes of keys.
+    /// A search examines this many keys for one page of results, and then reports where to continue. `searchedBytes`
+    /// limits the total size of the examined keys in the same way.
     package static let searchedKeys: Int = 50_000
     package static let searchedBytes: Int = 4 << 20
     /// The total size in bytes of the listed names at which a page ends early.
@@ -78,8 +78,8 @@ package struct KeyListing: Sendable {
     private let query: Query
     private let search: SubstringSearch
     private var revision: Int64 = 0
-    /// The number of keys from the page's start to the end of the query's range. `sinceLast` counts from the last
-    /// listed entry instead.
+    /// `total` is the number of keys from the page's start to the end of the query's range. `sinceLast` is the number
+    /// from the last listed entry to that end.
     private var total: Int = 0
     private var sinceLast: Int = 0
     private var searched: Int = 0
@@ -151,8 +151,8 @@ package struct KeyListing: Sendable {
         self.read = read
     }
 
-    /// Returns the entry that lists a key: the key itself, or the prefix of its subdirectory. A separator in a key's
-    /// first byte does not end a level.
+    /// Returns the entry under which a key appears in the listing: the key itself, or the prefix of its subdirectory. A
+    /// slash in the key's first byte does not form a subdirectory.
     private func entry(for row: Entry) -> Entry {
         guard query.contains.isEmpty,
             let end = row.name.dropFirst(max(query.prefix.count, 1)).firstIndex(of: Self.separator)

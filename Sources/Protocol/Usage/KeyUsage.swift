@@ -3,7 +3,7 @@ package import Base
 /// The report of `martletctl du`: the number and size of the keys under a prefix, in total and for its largest parts.
 package struct KeyUsage: Sendable, Equatable {
     package static let path: String = "/martlet/v1/usage"
-    /// The gRPC method that serves this path and that of ``Activity``.
+    /// The gRPC method that serves the reports of both `martletctl du` and `martletctl top`.
     package static let method: String = "martlet.v1.Inspection/Get"
 
     /// The parameters of a usage report: which keys are counted, and how they are grouped into parts.
@@ -12,9 +12,9 @@ package struct KeyUsage: Sendable, Equatable {
         package static let limits: ClosedRange<Int> = 1...1000
 
         package var prefix: [UInt8] = []
-        /// The number of levels below the prefix by which keys are grouped into parts.
+        /// How many path components after the prefix are used to group keys into the report's rows.
         package var depth: Int = 1
-        /// The maximum number of parts that are listed.
+        /// The maximum number of rows in the report.
         package var limit: Int = 20
         package var separator: UInt8 = UInt8(ascii: "/")
 
@@ -40,9 +40,9 @@ package struct KeyUsage: Sendable, Equatable {
     package var revision: Int64 = 0
     package var keys: Int = 0
     package var bytes: Int = 0
-    /// How many parts there are, listed or not.
+    /// The number of groups of keys that were found, including those too small to be listed in `parts`.
     package var partCount: Int = 0
-    /// The listed parts, largest first. Parts of equal size are ordered by name.
+    /// The rows of the report, largest first. Rows of equal size are ordered by name.
     package var parts: [Part] = []
 
     package init() {}

@@ -1,14 +1,15 @@
-/// Builds a ``KeyUsage`` report from keys that are added in sorted order. The keys of a part are adjacent, so only the
-/// largest parts have to be kept. The memory therefore depends on the query's limit, not on the number of keys.
+/// Builds a ``KeyUsage`` report from keys that are added in sorted order. The keys that make up one row of the report
+/// arrive together, so only the largest rows have to be kept. The memory therefore depends on the query's limit, not on
+/// the number of keys.
 package struct UsageCounter: Sendable {
-    /// The maximum length in bytes of a part's name after the prefix. Keys that agree in that many bytes count as one
-    /// part.
+    /// The maximum length in bytes of a report row's name, not counting the query's prefix. Keys that agree in that
+    /// many bytes are counted in one row.
     package static let longestName: Int = 1024
 
     private let query: KeyUsage.Query
     private var usage: KeyUsage = KeyUsage()
     private var current: KeyUsage.Part = KeyUsage.Part(name: [], isPrefix: false, keys: 0, bytes: 0)
-    /// The size in bytes that a further part must exceed to be listed.
+    /// The size in bytes that another group of keys must exceed to get a row in the report.
     private var threshold: Int = -1
 
     package init(_ query: KeyUsage.Query) { self.query = query }
@@ -41,8 +42,8 @@ package struct UsageCounter: Sendable {
         return true
     }
 
-    /// Returns the length of the name of the part that `key` belongs to, and whether that name is a prefix. A separator
-    /// in a key's first byte does not end a level.
+    /// Returns how many leading bytes of `key` name the report row that it is counted in, and whether that row stands
+    /// for a prefix. A separator in the key's first byte does not end a path component.
     private func part(of key: Span<UInt8>) -> (length: Int, isPrefix: Bool) {
         let longest: Int = query.prefix.count + Self.longestName
         var index = max(query.prefix.count, 1)
@@ -67,7 +68,7 @@ package struct UsageCounter: Sendable {
     }
 
     private mutating func keepLargest() {
-        // Parts of equal size stay ordered by name, because they were added in that order and the sort is stable.
+        // Rows of equal size stay ordered by name, because they were added in that order and the sort is stable.
         usage.parts.sort { $0.bytes > $1.bytes }
         guard usage.parts.count >= query.limit else { return }
         usage.parts.removeLast(usage.parts.count - query.limit)

@@ -12,7 +12,7 @@ package final class AuditRecorder {
 
     /// The maximum number of bytes logged of a key or a name. The rest is cut off.
     package static let longestText: Int = 1024
-    /// The line length in bytes from which further keys are only counted, not listed.
+    /// Once an audit line is this many bytes long, the request's remaining keys are only counted, not listed.
     package static let longLine: Int = 64 << 10
     /// The maximum nesting depth of transactions whose keys are listed. A deeper transaction counts as one omitted key.
     private static let deepestTxn: Int = 200
@@ -21,8 +21,9 @@ package final class AuditRecorder {
     private let output: Output
     private var line: [UInt8] = []
     private var user: [UInt8] = []
-    /// The length of the start of `line`, up to the method, and the values that it contains. The next line reuses this
-    /// start if the values match, which is common because calls arrive in batches from one connection.
+    /// The length of the part of `line` before the method's name, with the time, address and user written in that part.
+    /// The next line reuses the part if all three match. They often do, because calls arrive in batches from one
+    /// connection.
     private var head: (count: Int, time: NIODeadline, address: ClientAddress?, user: [UInt8]) = (
         0, .distantPast, nil, []
     )

@@ -7,10 +7,11 @@ package struct CallOrigin {
         case none
         case name(String)
         case bytes([UInt8])
-        /// The user of a simple token. Only the member can resolve such a token to a name.
+        /// The user of one of etcd's "simple" auth tokens. The token is random text, so the member must look up the
+        /// name.
         case holder(TokenHolder)
 
-        /// Appends the name, or its first `limit` bytes.
+        /// Appends the user's name, or its first `limit` bytes.
         func append(to out: inout [UInt8], limit: Int) {
             switch self {
             case .none: break
@@ -35,8 +36,8 @@ package struct CallOrigin {
 package final class TokenHolder {
     /// The user's name, which is empty until the member has reported it.
     var name: [UInt8] = []
-    /// The earliest time to ask the member for the name again. It is nil while a lookup is in flight, and once the name
-    /// is known.
+    /// The earliest time to ask the member again who the token's user is. It is nil while a lookup is in flight, and
+    /// once the name is known.
     var retry: NIODeadline? = .uptimeNanoseconds(0)
 }
 

@@ -23,8 +23,8 @@ final class CallObservation {
 }
 
 extension CallService {
-    /// Returns the user and address of an arriving call. For an unknown simple token, this adds a lookup of the user's
-    /// name to `requests`, which the member answers before the call itself.
+    /// Returns the user and address of an arriving call. If the call has a simple auth token whose user is not cached,
+    /// a lookup of the user's name is added to `requests`. The member answers that lookup before the call itself.
     func origin(_ credentials: CallCredentials, _ address: @autoclosure () -> SocketAddress?) -> CallOrigin {
         guard let observation else { return CallOrigin() }
         let user: CallOrigin.User =
@@ -52,7 +52,8 @@ extension CallService {
             observation.holders[token] = holder
         }
         observation.last = (token, holder)
-        // The activity counters can do without the user's name until the retry time, but the audit log needs it now.
+        // After a failed lookup of the user's name, wait until the retry time before asking again. With the audit log
+        // on, ask at once, because the log needs the name for this call.
         guard let retry = holder.retry, observation.audit != nil || retry <= .now() else { return holder }
         let waiter: Waiter = .inner { response, bytes in
             holder.name = Array(bytes[response.range])
@@ -65,8 +66,8 @@ extension CallService {
     }
 
     /// Counts and audits the member's response to a call, or one part of that response. The client may be gone by now.
-    /// - Parameter isPart: whether the response comes in parts, which are not audited. While the audit log is on, only
-    ///   reads have parts, and successful reads are not logged.
+    /// - Parameter isPart: whether this is one part of a long response. Parts are not audited: while the audit log is
+    ///   on, only reads are split, and successful reads are not logged.
     func observe(_ call: Call, _ response: ResponseBatch.Response, _ bytes: [UInt8], _ now: NIODeadline, isPart: Bool) {
         count(call.method, of: call.origin, call.message, response.range.count, isLast: response.next == nil, now)
         if isPart { return }
@@ -75,8 +76,8 @@ extension CallService {
             error: response.error, at: now)
     }
 
-    /// Counts and audits a finished call that did not map to one request to the member, such as a lock or an invalid
-    /// call.
+    /// Counts and audits a call that ended without a direct response from the member. Examples are an invalid call, and
+    /// `Lock`, which the server builds from several requests.
     func observe(_ method: Method, of origin: CallOrigin, request: [UInt8], _ result: Result<[UInt8]?, any Error>) {
         let bytes: [UInt8] = (try? result.get()) ?? []
         let now = NIODeadline.now()
@@ -92,7 +93,7 @@ extension CallService {
             method, of: origin, request: request, response: bytes.indices, in: bytes, error: error, at: now)
     }
 
-    /// Adds a call to the activity counters, if it is sampled.
+    /// Adds a call to the counters for `martletctl top`, if the call is picked as a sample.
     /// - Parameter isLast: false for a part that is not the last of its response. Such a part adds only its bytes.
     private func count(
         _ method: Method, of origin: CallOrigin, _ request: [UInt8], _ responseBytes: Int, isLast: Bool,
@@ -141,8 +142,8 @@ extension CallService {
 }
 
 extension ClientRequest.Body {
-    /// The canonical encoding of a write, as it goes into the raft log, or nil for other requests. The audit log reads
-    /// this form, because an unusual encoding could hide keys from its simple parser.
+    /// A write request re-encoded as it goes into the raft log, or nil for other requests. The audit log's simple
+    /// parser reads these bytes instead of the client's, because an unusual encoding could hide keys from it.
     var canonicalChange: [UInt8]? {
         switch self {
         case .put(let bytes), .deleteRange(let bytes), .txn(let bytes, .write): bytes

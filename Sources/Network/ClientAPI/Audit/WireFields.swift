@@ -28,8 +28,9 @@ struct WireFields {
         return found
     }
 
-    /// The revision in a response's header. The header is the first field, is short, and contains only varints. The
-    /// cluster and member IDs are skipped, because decoding them took an eighth of the time for an audit line.
+    /// The revision in a response's header. This relies on the header being the first field, short, and made only of
+    /// varints. The cluster and member IDs are skipped: decoding them took an eighth of the time spent on an audit
+    /// line.
     var headerRevision: UInt64 {
         guard range.count >= 2, bytes[range.lowerBound] == 0x0A else { return 0 }
         var index: Int = range.lowerBound + 2

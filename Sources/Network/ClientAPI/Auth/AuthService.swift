@@ -16,7 +16,7 @@ struct AuthService {
     let passwords: PasswordWorkers
     let logger: Logger
 
-    /// Checks a password against the state that a quorum has confirmed, and issues a token.
+    /// Checks a user's password against the stored hash, which is read linearizably, and issues a token.
     func authenticate(_ message: [UInt8]) async throws -> [UInt8] {
         let request = try AuthRequests.decode(Etcdserverpb_AuthenticateRequest.self, message)
         while true {
@@ -39,7 +39,8 @@ struct AuthService {
                 response = try await Etcdserverpb_AuthenticateResponse(
                     serializedBytes: member.auth(.authenticate(command)))
             }
-            // The password may have changed during the check, so start over if the auth revision has moved.
+            // The user's password may have been changed while it was being checked. So repeat the login if the auth
+            // revision has moved.
             let status = try await Etcdserverpb_AuthStatusResponse(serializedBytes: member.auth(.status))
             response.header = status.header
             if status.authRevision == account.revision { return try response.serializedBytes() }
@@ -55,8 +56,8 @@ struct AuthService {
         return account
     }
 
-    /// Hashes the password and adds the user. The member removes the clear text before it proposes the request, unless
-    /// its cluster needs the clear text.
+    /// Hashes a new user's password and adds the user. The member removes the clear-text password before it proposes
+    /// the request, unless its cluster needs the clear text.
     func addUser(_ message: [UInt8]) async throws -> [UInt8] {
         var request = try AuthRequests.decode(Etcdserverpb_AuthUserAddRequest.self, message)
         if request.options.noPassword { request.password = "" }

@@ -25,8 +25,8 @@ extension CallService where Connection == ServerConnection {
     package func connectionClosed(_ connection: ServerConnection) { certificateNames[connection.id] = nil }
 }
 
-/// The credentials of a call, with the expiry of a signed token. A stream may outlive its token, so each request on the
-/// stream reads `current` again.
+/// The credentials of a call, and their expiry time if they are a signed token. A stream may outlive its token, so each
+/// request on the stream gets the credentials anew from `current`.
 package struct CallCredentials: Sendable {
     package private(set) var credentials: ClientCredentials
     private var expires: Date?

@@ -10,7 +10,8 @@ struct RSAVerifier: Sendable {
     /// The key's modulus, least significant word first. It is empty if swift-crypto cannot export the modulus.
     private let modulus: [UInt64]
     private let exponent: [UInt8]
-    /// The constant −1/modulus mod 2^64 for Montgomery multiplication. `square` is the other constant, R² mod modulus.
+    /// The two constants for Montgomery multiplication: `inverse` is −1/modulus mod 2^64, and `square` is R² mod
+    /// modulus.
     private var inverse: UInt64 = 1
     private var square: [UInt64] = []
 

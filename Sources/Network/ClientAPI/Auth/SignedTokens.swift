@@ -17,13 +17,14 @@ public struct SignedTokens: Sendable {
         package var password: [UInt8]?
     }
 
-    /// The value that Go produces for a `revision` claim that does not fit a `uint64`. No store reaches this revision.
+    /// The auth revision used when a token's `revision` claim does not fit a `uint64`. It is the value that Go's
+    /// conversion produces, and no real auth revision gets this high.
     private static let farRevision: UInt64 = 1 << 63
 
     private let scheme: SignatureScheme
     private let timeToLive: TimeInterval
-    /// The key that encrypts the password claim, or nil without a private key. It is kept as bytes, because
-    /// `SymmetricKey` is not `Sendable` on every platform.
+    /// The key that encrypts the user's password hash inside a token, or nil if no private key is configured. It is
+    /// kept as bytes, because `SymmetricKey` is not `Sendable` on every platform.
     private let bindingKey: Data?
 
     private struct Header: Codable {
@@ -82,7 +83,8 @@ public struct SignedTokens: Sendable {
         let expires = claims.exp.map { Date(timeIntervalSince1970: $0) } ?? .distantFuture
         let begins = claims.nbf.map { Date(timeIntervalSince1970: $0) } ?? .distantPast
         guard begins <= now, now < expires else { return nil }
-        // External token issuers cannot know the auth revision, so they write their largest number, or -1.
+        // Tokens issued outside the cluster cannot know the auth revision. Their `revision` claim is the issuer's
+        // largest number, or -1.
         let revision: UInt64 = UInt64(exactly: claims.revision.rounded(.towardZero)) ?? Self.farRevision
         return Content(
             identity: ClientIdentity(user: Array(claims.username.utf8), revision: revision), expires: expires,

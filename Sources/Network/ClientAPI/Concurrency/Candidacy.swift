@@ -16,27 +16,29 @@ struct Candidacy: Sendable {
     /// The result of a call that has acquired the lock or won the election.
     struct Turn {
         let createRevision: Int64
-        /// The header of the response to the transaction that put the key into the queue.
+        /// The header of the response to the transaction that put the caller's key into the queue for the lock or
+        /// election.
         let entered: Etcdserverpb_ResponseHeader
-        /// The header of the response that showed the key to be first in the queue.
+        /// The header of the response that showed the caller's key to be first in line for the lock or election.
         let confirmed: Etcdserverpb_ResponseHeader
     }
 
-    /// The revisions at which the queue key was created, and last written by this call.
+    /// The revisions of the key that holds a call's place in the queue for a lock or election.
     private struct Entry {
         let createRevision: Int64
-        /// The revision of this call's last write.
+        /// The revision at which this `Lock` or `Campaign` call last wrote its key.
         var modRevision: Int64
         let header: Etcdserverpb_ResponseHeader
     }
 
-    /// The call's position in the queue, as found by its last step.
+    /// What a `Lock` or `Campaign` call last learned about its place in the queue of candidates.
     private enum Standing {
-        /// The call's key exists, but the queue has not been read yet.
+        /// The call has written its key, and has yet to read which candidate is ahead of it.
         case entered
-        /// The key still has the value of an earlier call, as of the given mod revision.
+        /// The candidate's key, at the given mod revision, still has the value from an earlier `Campaign` call.
         case hasOtherValue(modRevision: Int64)
-        /// The call waits behind the given key, the nearest older candidate, which existed at the given revision.
+        /// The call waits for the deletion of the given key, which belongs to the candidate just ahead of it. That key
+        /// still existed at the given revision.
         case behind(Data, at: Int64)
         case first(Etcdserverpb_ResponseHeader)
         case deleted
@@ -105,7 +107,8 @@ struct Candidacy: Sendable {
         }
     }
 
-    /// Enters the queue by creating the key. If the lease already has a key, this rewrites it with the same value.
+    /// Joins the queue for the lock or election by creating this candidate's key. If an earlier call with the same
+    /// lease has created the key, it is rewritten with its value unchanged.
     private func enter() async throws -> (Entry, Standing) {
         var rewrite: Etcdserverpb_RequestOp = .put(key, Data(), lease: lease)
         rewrite.requestPut.ignoreValue = true
@@ -124,7 +127,7 @@ struct Candidacy: Sendable {
         return (entry, Self.standing(behind: response.firstKey, response.header))
     }
 
-    /// Reads the call's key and its predecessor in the queue at one revision.
+    /// Checks that this candidate's key still exists, and finds the candidate just ahead of it, in one transaction.
     private func readQueue(_ entry: Entry) async throws -> Standing {
         let response: Etcdserverpb_TxnResponse = try await member.txn(
             .with {
@@ -134,7 +137,8 @@ struct Candidacy: Sendable {
         return response.succeeded ? Self.standing(behind: response.firstKey, response.header) : .deleted
     }
 
-    /// Sets the key to this call's value. The compare keeps a delayed write from overwriting a later call's value.
+    /// Writes this `Campaign` call's value to the candidate's key, unless the key has changed since `modRevision`. That
+    /// condition keeps a delayed write from overwriting the value of a later call.
     private func proclaim(_ entry: inout Entry, ifModifiedAt modRevision: Int64) async throws -> Standing {
         let response: Etcdserverpb_TxnResponse = try await member.txn(
             .with {
@@ -183,8 +187,9 @@ struct Candidacy: Sendable {
 
     // MARK: Leaving
 
-    /// Leaves the queue. If the cluster cannot accept writes now, the deletion is retried in the background after the
-    /// call has ended. Otherwise the key would block all later candidates for as long as its lease is renewed.
+    /// Leaves the queue for the lock or election by deleting this candidate's key. If the cluster cannot accept writes
+    /// now, the deletion is retried in the background after the call has ended. A key left behind would block all later
+    /// candidates for as long as its lease is renewed.
     private func withdraw(_ entry: Entry) async {
         @Sendable func attempt() async -> Bool {
             do { try await deleteKey(of: entry) } catch let error as EtcdError where error.mayPassAtThisMember {
@@ -197,8 +202,9 @@ struct Candidacy: Sendable {
         if await !attempt() { member.retryInBackground(attempt) }
     }
 
-    /// Deletes the key if this call wrote it last, and if no other call can have been told that the key is first in the
-    /// queue. The second condition holds if this call created the key, or while a predecessor exists.
+    /// Deletes this candidate's key, which all calls with the same lease share, unless another call may rely on it.
+    /// This call must have written the key last. Also, no other call may have won the lock or election with the key.
+    /// That is certain if this call created the key, or while an older candidate exists.
     ///
     /// The deletion runs as root, like the expiry of a lease, because the call may have ended when its user lost a
     /// permission.
@@ -217,7 +223,8 @@ struct Candidacy: Sendable {
                     $0.success = [.delete(key)]
                     $0.failure = [.get(key)]
                 })
-            // If the key is unchanged, the compare failed because the predecessor is gone. Look for another one.
+            // If this candidate's key is unchanged, the transaction failed because the candidate ahead of it is gone.
+            // Loop to look for another older candidate.
             if response.succeeded || response.firstKey?.modRevision != entry.modRevision { return }
         }
     }
@@ -233,7 +240,7 @@ extension EtcdError {
 }
 
 extension Etcdserverpb_TxnResponse {
-    /// The first key returned by the range that begins the executed branch.
+    /// The first key in the result of the transaction's first operation, if that operation is a range.
     fileprivate var firstKey: Mvccpb_KeyValue? { responses.first?.responseRange.kvs.first }
 }
 

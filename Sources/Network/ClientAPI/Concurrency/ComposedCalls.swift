@@ -7,17 +7,18 @@ internal import NIOCore
 internal import Platform
 internal import SwiftProtobuf
 
-/// Runs the composed calls of one event loop: locks, elections, and auth calls with passwords. Each call is a task that
-/// makes other calls through that loop's service. Used on that loop only.
+/// Runs the calls that the server builds from several requests to the member: locks, elections, and auth calls with
+/// passwords. Each call is a task that submits its requests through one event loop's ``CallService``. Used on that loop
+/// only.
 final class ComposedCalls<Connection: CallConnection> {
     private unowned let service: CallService<Connection>
     private let eventLoop: any EventLoop
     private var tasks: [CallKey: Task<Void, Never>] = [:]
-    /// The calls that require a leader and have not made their first request yet. Only that request checks for a
-    /// leader, because etcd checks once, on arrival.
+    /// The calls whose client requires a leader, and that have not yet sent the member a request. Only a call's first
+    /// request checks for a leader, because etcd checks once, when the call arrives.
     private var awaitingLeader: Set<CallKey> = []
-    /// The background tasks that retry deleting a lock or election key after its call has ended, by number. Each task
-    /// belongs to a key that was written through this member.
+    /// The background tasks that retry deleting the key of a `Lock` or `Campaign` call that has ended, by serial
+    /// number. Each task is for a key that was written through this member.
     private var cleanUps: [UInt64: Task<Void, Never>] = [:]
     private var lastCleanUp: UInt64 = 0
 
@@ -31,7 +32,7 @@ final class ComposedCalls<Connection: CallConnection> {
     func cancelAll() { for task in runningTasks { task.cancel() } }
 
     /// Cancels the task of a call that the client has cancelled.
-    /// - Returns: false if `key` does not name a composed call.
+    /// - Returns: false if `key` does not name a running lock, election or password call.
     func cancelled(_ key: CallKey) -> Bool {
         guard let task = tasks[key] else { return false }
         task.cancel()
@@ -92,7 +93,8 @@ final class ComposedCalls<Connection: CallConnection> {
         service.cancellable[key] = nil
         let isLeaderUnchecked: Bool = awaitingLeader.remove(key) != nil
         guard tasks.removeValue(forKey: key)?.isCancelled == false else {
-            // The task was cancelled by the shutdown, or by the client, whose closed stream ignores this error.
+            // The task was cancelled either by the server's shutdown or by the client. Sending `stopped` is right in
+            // both cases, because a stream that the client has closed ignores it.
             connection.fail(key.stream, code: EtcdError.stopped.code.rawValue, message: EtcdError.stopped.message)
             connection.flush()
             return service.counters.finish(method, .cancelled, after: time)
@@ -111,12 +113,14 @@ final class ComposedCalls<Connection: CallConnection> {
             }
             let code: GRPCCode =
                 switch error {
-                // These errors keep their codes, because etcd sends them before the service sees the call.
+                // These errors keep their gRPC codes instead of becoming UNKNOWN, because etcd sends them before its
+                // lock or election service sees the call.
                 case let error as EtcdError
                 where [.malformedRequest, .notSupportedForLearner, .noLeader].contains(error):
                     error.code
                 case let error as EtcdError where error == .accessChanged: error.code
-                // Treat this error like an `UnlistedError`. It is an `EtcdError` because the auth store throws it.
+                // etcd sends this error as UNKNOWN, which would be HTTP status 500. Give clients of the JSON gateway a
+                // better code, as for an `UnlistedError`. The auth store throws it, so it is an `EtcdError`.
                 case let error as EtcdError where throughGateway && error == .noPasswordUser: .invalidArgument
                 case let error as EtcdError where method.keepsErrorCodes || throughGateway: error.code
                 case let error as UnlistedError where throughGateway: error.code
@@ -148,7 +152,8 @@ final class ComposedCalls<Connection: CallConnection> {
             watch: { key, rangeEnd, revision, credentials in
                 let range = KeyRange(key: Array(key), rangeEnd: Array(rangeEnd))
                 let (events, continuation) = LocalMember.Events.makeStream()
-                // The box holds the watch's ID, or 0 if the stream's reader finished before the watch was opened.
+                // The box holds the watch's ID once the watch is open. It holds 0 if the consumer of `events` finished
+                // first, so that the watch is never opened.
                 let local = NIOLoopBoundBox<UInt64?>.makeEmptyBox(eventLoop: eventLoop)
                 continuation.onTermination = { _ in
                     eventLoop.execute {
@@ -177,8 +182,8 @@ final class ComposedCalls<Connection: CallConnection> {
         }
     }
 
-    /// Submits one request of a composed call. The request is validated like a client's, because its keys come from a
-    /// client too.
+    /// Submits one of the requests from which a call such as `Lock` is built. The request is validated as if a client
+    /// had sent it, because its keys do come from a client.
     private func submit(
         for call: CallKey, of client: UInt32, _ credentials: CallCredentials,
         _ body: (CallService<Connection>) throws(EtcdError) -> ClientRequest.Body
@@ -211,7 +216,7 @@ extension Method {
 }
 
 private enum ComposedMethods {
-    /// Runs a composed call. Returns the encoded response, or nil when a streamed response has ended.
+    /// Runs a lock, election or password call. Returns the encoded response, or nil when a streamed response has ended.
     static func respond(
         to method: Method, _ message: [UInt8], from member: LocalMember, auth: AuthService,
         send: @escaping @Sendable ([UInt8]) async -> Void

@@ -4,8 +4,8 @@ package import MartletEtcdProto
 package import MartletMemberCore
 internal import SwiftProtobuf
 
-/// The interface of the Lock, Election and Auth services to the member: internal calls and watches on behalf of one
-/// client. Usable from any task.
+/// Lets the Lock, Election and Auth services send requests to the member and open watches, on behalf of one client.
+/// Usable from any task.
 package struct LocalMember: Sendable {
     package typealias Events = AsyncThrowingStream<Etcdserverpb_WatchResponse, any Error>
     package typealias Call = @Sendable (Method, [UInt8], CallCredentials) async throws -> [UInt8]
@@ -32,8 +32,8 @@ package struct LocalMember: Sendable {
         self.retryInBackground = retryInBackground
     }
 
-    /// Returns a copy for a call that may outlive its token. The token is checked once, now. Each later request has the
-    /// permissions that the token's user has at the time of that request.
+    /// Checks the client's token once, now, and returns a copy of `self` that keeps working after the token expires.
+    /// Each later request has the permissions that the token's user has at the time of that request.
     func authenticatedOnce() async throws -> LocalMember {
         guard credentials.credentials.isToken else { return self }
         let identity: ClientIdentity = try ClientIdentity(encoded: await auth(.identity))
@@ -41,7 +41,8 @@ package struct LocalMember: Sendable {
         return identity == .anonymous ? self : acting(as: .authenticated(identity))
     }
 
-    /// A copy that acts as root, for the cleanup after a call, which must not depend on the user's permissions.
+    /// A copy of `self` that acts as the root user. It is for cleaning up after a call, which must not depend on the
+    /// caller's permissions.
     var asRoot: LocalMember { acting(as: .root) }
 
     private func acting(as credentials: ClientCredentials) -> LocalMember {

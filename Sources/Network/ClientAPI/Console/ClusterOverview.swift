@@ -13,17 +13,19 @@ internal import SwiftProtobuf
 /// while the cluster has no quorum.
 struct ClusterOverview {
     static let path: String = "/martlet/v1/cluster"
-    /// How long to wait for the check of the caller's permissions. A member that has not caught up holds that check
-    /// back, and the console should show this state rather than wait.
+    /// How long to wait for the member to check the caller's permissions. A member that is still catching up delays the
+    /// check, and the web console should show that state rather than wait.
     private static let authorizationTimeout: TimeAmount = .milliseconds(500)
 
     private let member: MemberStatistics
     private let calls: CallCounters
     private let servesClients: Bool
-    /// The reason why the caller gets only the public part of the overview, or nil if the caller gets everything.
+    /// The error from the check of the caller's permissions, or nil if it passed. After an error, the web console gets
+    /// only the figures that `/metrics` makes public anyway.
     private let refusal: EtcdError?
     private var reports: [MemberID: JSON] = [:]
-    /// The prefix that is filling a nearly full store. It is set only if the caller may read the keys under it.
+    /// The key prefix that is using up the space of a store near its quota. It is set only if the caller may read the
+    /// keys under that prefix.
     private var filling: ReserveStatistics.Prefix?
 
     static func make(
@@ -41,7 +43,8 @@ struct ClusterOverview {
             } else {
                 reports.succeed([:])
             }
-            // Continue in a new task, because the service is not reentrant while it delivers responses.
+            // Continue in a new event-loop task, because `service` must not be called while it is delivering a
+            // response.
             service.eventLoop.assumeIsolated().execute {
                 let parts = service.statistics().and(service.callCounters()).and(reports.futureResult)
                 parts.assumeIsolated().whenComplete { result in
@@ -138,7 +141,8 @@ extension CallService {
         }
         let txn: Etcdserverpb_TxnRequest = .with { $0.failure = [.with { $0.requestRange = range }] }
         guard let bytes: [UInt8] = try? txn.serializedBytes() else { return receive(false) }
-        // Submit in a new task, because the service is not reentrant while it delivers responses.
+        // Submit in a new event-loop task: the caller may be handling a response from the member, and no request may be
+        // submitted during that.
         eventLoop.assumeIsolated().execute {
             self.ask(.txn(bytes, .serializableRead), for: credentials, within: timeout) { answer, _ in
                 receive(answer.error == nil)

@@ -15,7 +15,8 @@ final class ListingScan {
     private let isWanted: () -> Bool
     private let end: (Result<JSON, EtcdError>) -> Void
 
-    /// - Parameter end: called once, also when the result is no longer wanted.
+    /// - Parameter end: receives the page of keys as JSON, or the error. It is called exactly once, even if the result
+    ///   is no longer wanted.
     init(
         _ query: KeyListing.Query, _ credentials: CallCredentials, _ service: CallService<ServerConnection>,
         _ isWanted: @escaping () -> Bool, _ end: @escaping (Result<JSON, EtcdError>) -> Void

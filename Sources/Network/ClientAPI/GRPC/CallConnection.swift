@@ -4,10 +4,11 @@ package import MartletConnections
 package import MartletHTTP2
 package import NIOCore
 
-/// A client's connection as the services see it: they send responses, reserve memory and apply backpressure through
-/// this protocol. A gRPC connection and the JSON gateway conform to it.
+/// The operations that serving a call needs from a client's connection: sending responses, reserving memory and
+/// applying backpressure. A gRPC connection and the JSON gateway conform to this protocol.
 package protocol CallConnection: AnyObject, SendableMetatype {
-    /// Whether each message is preceded by its length, so that a client cannot mistake a piece for a whole message.
+    /// Whether each message is preceded by its length. If so, a long message can be sent in pieces, and no client
+    /// mistakes a piece for a whole message.
     static var announcesLengths: Bool { get }
     /// Identifies the connection on its event loop.
     var id: UInt32 { get }
@@ -18,13 +19,14 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     /// Returns the number that identifies a stream's client to the member; see ``ClientRequest/client``.
     func client(of stream: StreamID) -> UInt32
     var remoteAddress: SocketAddress? { get }
-    /// Returns the address of a stream's client. The streams of the gateway belong to different clients.
+    /// Returns the address of the client that opened a stream. It can differ between streams, because the JSON gateway
+    /// presents all its HTTP clients as one connection.
     func remoteAddress(of stream: StreamID) -> SocketAddress?
     /// Reserves memory for a call's next messages; see ``ServerConnection/reserve(_:for:)``.
     func reserve(_ bytes: Int, for stream: StreamID) -> Bool
     func hold(_ bytes: Int, for stream: StreamID)
-    /// The bytes of this connection's responses that are in memory or have memory reserved. The value is 0 for the
-    /// gateway, where each stream counts as a separate client.
+    /// The bytes of this connection's responses that are in memory or have memory reserved. The value is 0 for the JSON
+    /// gateway, which accounts for the memory of each call separately.
     var heldResponses: Int { get }
     func lastProgress(of stream: StreamID) -> NIODeadline?
     func respond(_ stream: StreamID, message: ArraySlice<UInt8>)
@@ -65,7 +67,7 @@ package struct CallLimits: Sendable {
     package var measuresCalls = false
     /// The tracer that records a span for each unary call and for its stages in the member, or nil if tracing is off.
     package var tracer: CallTracer?
-    /// Whether calls are counted by client and prefix, and passed to `audit`.
+    /// Whether calls are counted by client and key prefix for `martletctl top`, and reported to the audit log.
     package var observesCalls = false
     package var audit: AuditRecorder.Output?
     /// The interval of progress notifications for idle watchers that request them (etcd's

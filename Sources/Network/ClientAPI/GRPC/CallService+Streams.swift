@@ -37,7 +37,7 @@ extension CallService {
         }
         submit()
         if concernsWatches { watches.processPending() }
-        // The client may have opened these streams before it learned of the shutdown, so end them now.
+        // A client may open a stream before it learns that the server is shutting down. End any such stream now.
         if isDraining { endStreams() }
     }
 
@@ -48,7 +48,9 @@ extension CallService {
             let parsed = try parseMetadata(of: call.metadata)
             counters.start(method, bytes: 0, version: parsed.version)
             credentials = self.credentials(parsed, call.metadata, on: connection)
-            // During an election the stream is not refused here, but waits for the outcome: see `checkLeader`.
+            // A stream that requires a leader is refused here only if there has been none for an election timeout, or
+            // if this member has stepped down for lack of a quorum. During a shorter election, the stream waits for the
+            // outcome: see `checkLeader`.
             let requiresLeader: Bool =
                 call.metadata?.requiresLeader == true && (method == .watch || method == .leaseKeepAlive)
                 && member.currentState.contains(.cutOff)
@@ -154,7 +156,8 @@ extension CallService {
 
     // MARK: Cancellation and shutdown
 
-    /// Cleans up after a client has cancelled a stream, a response in parts or a composed call.
+    /// Cleans up after a client has cancelled a stream, a long response that is sent in parts, or a call such as `Lock`
+    /// that the server builds from several requests.
     /// - Returns: false if `key` names none of these.
     func cancelledStream(_ key: CallKey) -> Bool {
         if watches.cancelled(key) || reads.cancelled(key) || composed.cancelled(key) { return true }
@@ -172,14 +175,15 @@ extension CallService {
         return true
     }
 
-    /// Ends all streams and composed calls because the server is shutting down. Their clients must continue at another
-    /// member.
+    /// Ends all streams, and all calls such as `Lock` that the server builds from several requests, because the server
+    /// is shutting down. The clients must continue at another member.
     package func drain() {
         isDraining = true
         endHealthWatches()
         endStreams()
         composed.cancelAll()
-        // Cancel the calls that the member is holding back, or they would last until the drain times out.
+        // A member that is not serving clients leaves calls waiting. Cancel them, or they would delay the shutdown
+        // until its timeout.
         if !member.servesClients { for key in cancellable.keys { cancelAtMember(key) } }
     }
 

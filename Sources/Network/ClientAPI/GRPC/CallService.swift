@@ -16,7 +16,7 @@ internal import Platform
 ///
 /// A call keeps its ID from its submission until the member responds, even if the client cancels it.
 package final class CallService<Connection: CallConnection> {
-    /// What waits for the member's response to a submitted request.
+    /// The recipient of the member's response to a submitted request.
     enum Waiter {
         case call(Call)
         case part(ReadCalls<Connection>.Reader)
@@ -41,14 +41,14 @@ package final class CallService<Connection: CallConnection> {
         var deadline: NIODeadline?
         /// The client's `traceparent` header. It is set only while tracing is on.
         var traceParent: String?
-        /// Whether the call is a `RangeStream` sorted by something other than the key. The member serves such a call as
-        /// a unary range.
+        /// Whether the call is a `RangeStream` sorted by something other than the key. The member then reads it like a
+        /// unary `Range`.
         var isSortedStream = false
         /// Whether the response may contain a whole range of keys.
         var isLong: Bool = false
         var isChange: Bool = false
-        /// The number of response bytes to take from the member at a time; see ``ClientRequest/partSize``. The value is
-        /// 0 if the call does not count as a read.
+        /// How many bytes of a long response are fetched from the member at a time; see ``ClientRequest/partSize``. The
+        /// value is 0 for a call whose response is never split, such as a put.
         var partSize: Int = 0
         /// The encoded request, kept for the slow-request log, the audit log and the activity counters.
         var message: [UInt8] = []
@@ -76,9 +76,9 @@ package final class CallService<Connection: CallConnection> {
     private var sink: LoopSink?
     var pendingCalls: PendingCalls<Waiter> = PendingCalls()
     private var cancellations: Set<CallKey> = []
-    /// The request that cancels a call at the member, for each call that reads many keys or may wait in the member.
+    /// For each call that reads many keys or may have to wait in the member, a prepared request that cancels it there.
     var cancellable: [CallKey: ClientRequest] = [:]
-    /// Whether the request that `requestBody` validated last may read many keys.
+    /// Whether the most recent request decoded by `requestBody` may read many keys.
     private var readsMany = false
     private var snapshots: [CallKey: SnapshotStream<Connection>] = [:]
     /// The number of responses that are being computed on the thread pool.
@@ -123,7 +123,8 @@ package final class CallService<Connection: CallConnection> {
             report: { [unowned self] in count($0) })
     }
 
-    /// A weak reference to the service, so that the response sink's callback does not keep the service alive.
+    /// A weak reference to the service, so that the callback for the member's responses does not keep the service
+    /// alive.
     private struct Weak {
         weak var service: CallService<Connection>?
         init(_ service: CallService<Connection>) { self.service = service }
@@ -265,8 +266,8 @@ extension CallService {
 
     /// Counts a refused call in the metrics, and returns the error to send to the client.
     func refusal(_ reason: RefusalCause) -> EtcdError {
-        // A stopped member closes its mailbox. Report `stopped`, because clients would not move to another member after
-        // `tooManyRequests`.
+        // A member that has stopped refuses requests as if its queue were full. Report `stopped` then, because
+        // `tooManyRequests` would not make clients move to another member.
         if reason == .mailbox, isDraining { return .stopped }
         refused(reason)
         return .tooManyRequests
@@ -282,14 +283,15 @@ extension CallService {
     func submit() {
         if requests.isEmpty { return }
         let sink = responseSink
-        // If only one call is pending on this loop, running the member here is faster than waking another thread.
+        // If this is the event loop's only pending call, let the member do its work on this thread. That is faster than
+        // waking another thread.
         let isAccepted = sink.withoutWakeups { member.submit(requests, sink: sink, isIdle: pendingCalls.count == 1) }
         if isAccepted { return processResponses() }
         for request in requests { fail(request.callID, with: refusal(.mailbox)) }
     }
 
     /// Submits requests to the member. Unlike `submit()`, this may be called while responses are being processed.
-    /// - Returns: false if the member's mailbox is full.
+    /// - Returns: false if the member's request queue is full.
     func submit(_ requests: [ClientRequest]) -> Bool {
         let sink = responseSink
         guard sink.withoutWakeups({ member.submit(requests, sink: sink, isIdle: false) }) else { return false }
@@ -390,8 +392,8 @@ extension CallService {
 // MARK: Responses
 
 extension CallService {
-    /// Delivers the responses that wait in the sink. This must also run after each call into the member, because the
-    /// member may have run an iteration on this loop, and then does not wake the loop.
+    /// Delivers the responses that the member has queued for this event loop. This must also run after each call into
+    /// the member: the member may do its work on the calling thread, and does not wake the loop for those responses.
     func processResponses() {
         responseSink.drain(into: &batches)
         if batches.isEmpty { return }
@@ -421,7 +423,8 @@ extension CallService {
         case .openedStream(let key):
             if let error = response.error { endStream(key, error) }
         case .local(let promise):
-            // The server's own services cannot take a response in parts, so such a response is an error.
+            // The lock, election and auth services need a response in one piece. One that the member has split because
+            // of its length is reported as too large.
             let error = response.error ?? response.next.map { .responseTooLarge(response.range.count + ($0.left ?? 0)) }
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
         case .inner(let receive): receive(response, bytes)
@@ -445,7 +448,8 @@ extension CallService {
                 reads.begin(call, with: ReadCalls<Connection>.part(response, in: bytes), next: response.next, now)
                 if call.method == .rangeStream { return }
             } else {
-                // The response is within twice the part size, which the memory budget has already allowed for.
+                // Reserve the response's memory without checking the limits. The memory budget has already allowed for
+                // a response of up to twice `partSize`.
                 if response.range.count > ClientLimits.smallResponseBytes, response.range.count / 2 <= call.partSize {
                     call.connection.hold(response.range.count + ClientLimits.narrowWindow, for: call.stream)
                 }
@@ -473,8 +477,8 @@ extension CallService {
         counters.finish(call.method, error.code, after: time)
     }
 
-    /// Returns the error for a bounded-staleness read whose response has exceeded its bound since the member sent it,
-    /// or nil. That happens if the process was paused, or this event loop was busy.
+    /// Returns an error if a read's result is now older than the staleness limit that its client set, and nil
+    /// otherwise. A result can age after it leaves the member, if the process is paused or this event loop is busy.
     private func tooLate(_ response: ResponseBatch.Response) -> EtcdError? {
         guard let age = response.age else { return nil }
         let now = Instant(nanoseconds: UInt64(NIODeadline.now().uptimeNanoseconds))
@@ -502,8 +506,8 @@ extension CallService {
         }
     }
 
-    /// Fails a pending call without waiting for the member. Outside ``receive(_:on:)`` the caller must flush the
-    /// connection.
+    /// Fails a pending call without waiting for the member. The caller must flush the connection, unless this runs
+    /// inside ``receive(_:on:)``.
     func fail(_ callID: UInt64, with error: EtcdError) {
         switch pendingCalls.remove(callID) {
         case .inner(let receive): receive(.init(callID: callID, range: 0..<0, error: error), [])
@@ -521,8 +525,8 @@ extension CallService {
     }
 
     /// Fails all pending calls with `stopped`.
-    /// - Returns: the tasks of the composed calls. They no longer wait for the member, but the event loop must keep
-    ///   running until they finish.
+    /// - Returns: the tasks that serve lock, election and password calls. These tasks no longer wait for the member,
+    ///   but the event loop must keep running until they finish.
     func failPendingCalls() -> [Task<Void, Never>] {
         composed.cancelAll()
         for callID in pendingCalls.callIDs { fail(callID, with: .stopped) }

@@ -23,7 +23,7 @@ extension CallService {
         case .moveLeader: return .moveLeader(to: MemberID(try request.unsigned(1)))
         case .hash: return .hash
         case .hashKV:
-            // The store decodes the revision; here only its type is checked.
+            // Field 1 is the revision. Check only its wire type here, because the store decodes the request itself.
             _ = try request.signed(1)
             return .hashKV(message)
         case .snapshot: return .snapshot

@@ -11,16 +11,16 @@ final class KeepAliveStream<Connection: CallConnection> {
     let key: CallKey
     let connection: Connection
     let client: StreamClient
-    /// The stream's client number at the member. Each stream counts as a separate client, so that the streams on a
-    /// proxy's connection do not wait for each other.
+    /// The number by which the member tells this stream from other clients. Each stream counts as a separate client, so
+    /// that streams that share a proxy's connection do not wait for each other.
     let number: UInt32
     /// Whether the call has ended. Renewals may still be in flight then.
     fileprivate(set) var isClosed = false
     /// The number of renewals submitted on this stream. `finished` counts the ones whose response has been sent.
     private(set) var begun: Int = 0
     private(set) var finished: Int = 0
-    /// The responses that arrived out of order, by the renewal's number. They wait for the earlier ones, because etcd
-    /// answers a stream in order.
+    /// Responses to lease renewals that arrived out of order, by their position in the stream. Each waits until all
+    /// earlier responses are sent, because etcd answers a stream in order.
     var early: [Int: Result<[UInt8], EtcdError>] = [:]
     private var inFlight: Int { begun - finished }
     /// Whether the client has finished sending. The call then ends after the last response.
@@ -67,8 +67,8 @@ struct KeepAliveStreams<Connection: CallConnection> {
     private var streams: [CallKey: KeepAliveStream<Connection>] = [:]
     /// The number of renewals in flight at the member, including those of calls that have ended.
     var renewals: Int = 0
-    /// The client number of the newest stream. The numbers count down from `UInt32.max`, to stay clear of the
-    /// connection IDs, which are client numbers too.
+    /// The number that identifies the newest stream to the member as a client. These numbers count down from
+    /// `UInt32.max`, so that they do not collide with connection IDs, which identify clients too.
     private var lastNumber: UInt32 = 0
 
     subscript(key: CallKey) -> KeepAliveStream<Connection>? { streams[key] }

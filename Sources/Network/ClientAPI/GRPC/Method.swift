@@ -165,7 +165,7 @@ package enum Method: Int, CaseIterable, Sendable {
     /// The value of the `grpc_type` metrics label for this method.
     package var streaming: String { isClientStream ? "bidi_stream" : isServerStream ? "server_stream" : "unary" }
 
-    /// Whether the server implements the call as a task that makes other calls; see `ComposedCalls`.
+    /// Whether the server builds the call from several requests to the member, as for `Lock`; see `ComposedCalls`.
     package var isComposed: Bool {
         switch self {
         case .lock, .unlock, .campaign, .proclaim, .leader, .observe, .resign, .authenticate, .userAdd,
@@ -175,8 +175,8 @@ package enum Method: Int, CaseIterable, Sendable {
         }
     }
 
-    /// Whether a composed call fails with the gRPC code of the inner call that failed. For locks and elections, etcd
-    /// loses that code.
+    /// For a call that the server builds from several requests: whether the client gets the gRPC code of the request
+    /// that failed. etcd keeps that code for auth calls, but loses it for locks and elections.
     package var keepsErrorCodes: Bool { service == "etcdserverpb.Auth" }
 
     /// Whether the method belongs to gRPC's health service.

@@ -19,29 +19,30 @@ let rangeReaders: NIOThreadPool = {
     return pool
 }()
 
-/// Manages the reads of one event loop: it chooses their part size, and sends long responses in parts. The member reads
-/// a part only after the client has taken the previous one, so a call holds one part in memory, however slow its client
-/// is. Used on that loop only.
+/// Sends the long responses of one event loop in parts, and chooses the size of those parts. The member reads a part
+/// only after the client has received the previous one. So a call holds one part in memory, however slow its client is.
+/// Used on that loop only.
 final class ReadCalls<Connection: CallConnection> {
     /// The state of one response that is sent in parts: the messages of a streamed range, or the pieces of one long
     /// message.
     final class Reader {
         let call: CallService<Connection>.Call
         let key: CallKey
-        /// How long the first part took. Only this time goes into the metrics, because later parts wait for the client.
+        /// How long the first part of the response took. The metrics use this as the call's duration, because later
+        /// parts depend on the client's speed.
         fileprivate let time: TimeAmount
         fileprivate var step: Step = .awaitingMember
         /// The position at which the response continues after the last part that was sent.
         fileprivate var cursor: RangeCursor?
         fileprivate var sentBytes: Int = 0
-        /// Whether the member has asked this reader to release the revision that it pins.
+        /// Whether the member wants to drop the old revision that this response is still being read from.
         fileprivate var isPinRevoked: Bool = false
-        /// Whether memory is reserved for all the rest of the response, which is then read without waiting for the
-        /// client.
+        /// Whether memory is reserved for the whole remainder of the response. If so, the remainder is read without
+        /// waiting for the client.
         fileprivate var hasReservedRest: Bool = false
-        /// The part size of the latest request to the member.
+        /// How many bytes of the response the latest request to the member asked for.
         fileprivate var partSize: Int = 0
-        /// The bytes that this reader has added to `orders` for the sort order of its results.
+        /// For a sorted range, the bytes charged to the client for remembering the order of the results; see `orders`.
         fileprivate var orderBytes: Int = 0
 
         fileprivate init(_ call: CallService<Connection>.Call, after time: TimeAmount) {
@@ -58,7 +59,7 @@ final class ReadCalls<Connection: CallConnection> {
         case awaitingMember, awaitingClient, awaitingMemory, ended
     }
 
-    /// The number by which this loop's count of reads may change before the shared memory budget is updated.
+    /// An event loop reports its number of reads in progress to the shared memory budget in steps of this size.
     private static var countedTogether: Int { 8 }
 
     private unowned let service: CallService<Connection>
@@ -66,8 +67,8 @@ final class ReadCalls<Connection: CallConnection> {
     /// The number of reads in progress. `uncounted` is the change that has not been reported to the memory budget yet.
     private var reads: Int = 0
     private var uncounted: ReadCounts = ReadCounts()
-    /// The bytes that hold the sort order of sorted ranges, by client. They are charged to the pool for bytes without
-    /// credit, not to the pool for responses, so that no part has to wait for them.
+    /// The memory used to remember the order of sorted ranges' results, in bytes, by client. It is charged as
+    /// ``MemoryUsage/uncredited`` rather than as response memory, so that no response has to wait for it.
     private var orders: [UInt32: Int] = [:]
     private lazy var memory: MemoryShare = MemoryShare(of: service.limits.memory, on: service.eventLoop)
 
@@ -90,9 +91,9 @@ final class ReadCalls<Connection: CallConnection> {
 
     // MARK: Plans
 
-    /// Executes a range plan: reads its rows from the backend's file on a pool thread, so that a page fault delays only
-    /// this range. The call stays pending meanwhile. A brief plan is read directly on this event loop, in parallel with
-    /// the member and the other loops.
+    /// Completes a range that the member has prepared, by reading its rows from the backend's file. This runs on a pool
+    /// thread, so that a page fault delays only this range, and the call stays pending meanwhile. A transaction with
+    /// few rows is instead read on this event loop, in parallel with the member and the other loops.
     func read(_ plan: RangePlan, for callID: UInt64) {
         var request: ClientRequest = ClientRequest(callID: callID, body: .rangePart(plan.beginning))
         var limit: Int = service.limits.memory.parts.keptRange
@@ -130,7 +131,7 @@ final class ReadCalls<Connection: CallConnection> {
 
     // MARK: Parts
 
-    /// Sends the first part of a response, or the only message of a stream.
+    /// Starts sending a response that the member delivers in parts. `next` is nil if the first part is also the last.
     func begin(
         _ call: CallService<Connection>.Call, with part: ArraySlice<UInt8>, next: RangeCursor?, _ now: NIODeadline
     ) {
@@ -143,14 +144,15 @@ final class ReadCalls<Connection: CallConnection> {
             return fail(reader, EtcdError(.resourceExhausted, GRPCStatus.tooManyQueuedBytes.message))
         }
         guard call.isSortedStream else { return send(part, next: next, to: reader) }
-        // A sorted stream has one message, whose only field is the member's `RangeResponse`.
+        // A sorted `RangeStream` is answered with a single message. Its only field is the `RangeResponse` from the
+        // member, so prepend that field's tag and length.
         var message: [UInt8] = []
         Wire.appendBytesHeader(1, count: part.count + (next?.left ?? 0), to: &message)
         send((message + part)[...], next: next, to: reader)
     }
 
-    /// Charges the memory for a sorted range's order to its client.
-    /// - Returns: false if the client's other sorted ranges leave too little of its share.
+    /// Charges a client for the `order` bytes needed to remember the order of a sorted range's results.
+    /// - Returns: false if the client's other sorted ranges leave too little of its share of memory.
     private func keep(_ order: Int, for reader: Reader) -> Bool {
         let client: UInt32 = reader.call.connection.client(of: reader.call.stream)
         let others = orders[client] ?? 0
@@ -162,7 +164,7 @@ final class ReadCalls<Connection: CallConnection> {
         return true
     }
 
-    /// Handles the member's response to the request for a reader's next part, and sends the part.
+    /// Receives the next part of a long response from the member, and sends it to the client.
     func receive(_ response: ResponseBatch.Response, _ bytes: [UInt8], for reader: Reader) {
         guard case .awaitingMember = reader.step else { return }
         if let error = response.error { return fail(reader, service.reported(error, to: reader.call, at: .now())) }
@@ -170,8 +172,8 @@ final class ReadCalls<Connection: CallConnection> {
         send(Self.part(response, in: bytes), next: response.next, to: reader)
     }
 
-    /// Returns the bytes of a response. They are copied if a slice would keep a much larger batch in memory while the
-    /// part waits for the client.
+    /// Returns one response's bytes from a buffer that holds a batch of responses. They are copied if the buffer is
+    /// much larger, because a slice would keep all of it in memory until the client has read the response.
     static func part(_ response: ResponseBatch.Response, in bytes: [UInt8]) -> ArraySlice<UInt8> {
         response.range.count < bytes.capacity / 4 ? Array(bytes[response.range])[...] : bytes[response.range]
     }
@@ -182,7 +184,8 @@ final class ReadCalls<Connection: CallConnection> {
         let method = reader.call.method
         if !part.isEmpty {
             if method == .rangeStream { service.counters.send(method, bytes: part.count) }
-            // The part is within its part size, which the memory budget has already allowed for.
+            // Reserve this part's memory without checking the limits. The memory budget allowed for it when the part's
+            // size was chosen.
             connection.hold(part.count + ClientLimits.narrowWindow, for: stream)
             if method == .rangeStream, !reader.call.isSortedStream || reader.sentBytes == 0 && next == nil {
                 connection.send(stream, message: part)
@@ -204,8 +207,8 @@ final class ReadCalls<Connection: CallConnection> {
         connection.flush()
     }
 
-    /// Requests the next part, now that the client has taken everything sent so far.
-    /// - Returns: false if `key` does not name a response in parts.
+    /// Requests the next part of a long response, now that the client has taken everything sent so far.
+    /// - Returns: false if `key` does not name a call whose response is being sent in parts.
     func drained(_ key: CallKey) -> Bool {
         guard let reader = readers[key] else { return false }
         switch reader.step {
@@ -217,8 +220,8 @@ final class ReadCalls<Connection: CallConnection> {
         return true
     }
 
-    /// Requests the reader's next part, or queues the reader to retry. A reader has to wait only if its connection is
-    /// above its share of memory, or if the member's mailbox is full.
+    /// Asks the member for the next part of a long response, or schedules a retry. A retry is needed only if the
+    /// connection is above its share of memory, or if the member's request queue is full.
     private func readNext(_ reader: Reader) {
         reader.step = .awaitingMemory
         if !request(nextPartOf: reader) {
@@ -226,7 +229,7 @@ final class ReadCalls<Connection: CallConnection> {
         }
     }
 
-    /// Reserves memory for the reader's next part, and asks the member for that part.
+    /// Reserves memory for the next part of a long response, and asks the member for that part.
     /// - Returns: false if the caller must retry later.
     private func request(nextPartOf reader: Reader) -> Bool {
         guard case .awaitingMemory = reader.step, let cursor = reader.cursor else { return true }
@@ -250,9 +253,8 @@ final class ReadCalls<Connection: CallConnection> {
 
     // MARK: Revoking pins
 
-    /// Makes the readers that pin `revision` or an older one read the rest of their responses into memory, as far as
-    /// the budget allows, so that the member can drop that history. See ``ResponseBatch/revokedPinRevision``.
-    /// O(readers).
+    /// Lets the member drop its history up to `revision`. Each long response that still depends on that history is read
+    /// into memory in full, if the memory budget allows. See ``ResponseBatch/revokedPinRevision``. O(readers).
     func revokePins(through revision: Int64) {
         for reader in readers.values where reader.cursor?.pin.map({ $0.revision <= revision }) ?? false {
             reader.isPinRevoked = true
@@ -262,8 +264,8 @@ final class ReadCalls<Connection: CallConnection> {
     }
 
     private func reserveRest(of reader: Reader) {
-        // Admission lets one response of any size exceed the budget. That exception is not used here, because the rest
-        // of this response is not in memory yet.
+        // The memory budget normally lets one response of any size exceed it. Do not use that exception here, because
+        // the rest of this response is not in memory yet.
         guard !reader.hasReservedRest, let left = reader.cursor?.left, left <= service.limits.memory.parts.pool else {
             return
         }
@@ -285,8 +287,8 @@ final class ReadCalls<Connection: CallConnection> {
         call.connection.flush()
     }
 
-    /// Ends a response in parts that the client has cancelled.
-    /// - Returns: false if `key` does not name a response in parts.
+    /// Stops sending the parts of a long response, because the client has cancelled the call.
+    /// - Returns: false if `key` does not name a call whose response is being sent in parts.
     func cancelled(_ key: CallKey) -> Bool {
         guard let reader = readers[key] else { return false }
         end(reader, reader.call.deadline.map { $0 <= .now() } ?? false ? .deadlineExceeded : .cancelled)

@@ -9,9 +9,9 @@ package import MartletMemberCore
 package import NIOCore
 internal import NIOPosix
 
-/// Sends a copy of the backend as the response to `Maintenance.Snapshot`: the pieces in order, then the SHA-256 of all
-/// of them. A thread pool reads and hashes one block ahead of the sending, so at most two blocks are in memory, each
-/// half of the reader's part size. Used on its event loop only.
+/// Sends a copy of the backend as the response to `Maintenance.Snapshot`: first its bytes, then their SHA-256. A thread
+/// pool reads and hashes the next block while one is being sent, so at most two blocks are in memory. Each block is
+/// half as large as `partSize` allows. Used on its event loop only.
 package final class SnapshotStream<Connection: CallConnection> {
     private let connection: Connection
     private let stream: StreamID
@@ -24,14 +24,14 @@ package final class SnapshotStream<Connection: CallConnection> {
     private let report: (Event) -> Void
 
     private var position = SnapshotSource.Position()
-    /// The block that has been read but not yet queued on the connection.
+    /// The next block of the database snapshot, if it has been read from disk but not yet queued on the connection.
     private var ready: SnapshotSource.Block?
     private var isReading = false
     /// Whether the connection has sent everything and is waiting for the next block.
     private var awaitsData = true
     private var hasEnded = false
     private let stallTimeout: TimeAmount
-    /// When the last block was queued on the connection, or the client last took some of it.
+    /// When the transfer last made progress: a block was queued on the connection, or the client read some of one.
     private var lastSent: NIODeadline
     private var stallTimer: Scheduled<Void>?
 
@@ -41,7 +41,7 @@ package final class SnapshotStream<Connection: CallConnection> {
     }
 
     /// - Parameter stallTimeout: how long the client may read nothing before the call fails. The timeout is needed
-    ///   because the backend cannot reuse freed pages while the copy exists, so its file grows.
+    ///   because the backend cannot reuse freed pages while `snapshot` is open, so its file grows.
     package init(
         _ snapshot: BackendSnapshot, to stream: StreamID, on connection: Connection, eventLoop: any EventLoop,
         stallTimeout: TimeAmount, logger: Logger, partSize: @escaping () -> Int, report: @escaping (Event) -> Void
@@ -118,7 +118,8 @@ package final class SnapshotStream<Connection: CallConnection> {
         awaitsData = false
         lastSent = .now()
         let bytes: Int = block.messages.reduce(0) { $0 + $1.count + ClientLimits.narrowWindow }
-        // The block is within the part size, which the memory budget has already allowed for.
+        // Reserve the block's memory without checking the limits. The memory budget allowed for it when the block's
+        // size was chosen.
         connection.hold(bytes, for: stream)
         for message in block.messages {
             connection.send(stream, message: message[...])
@@ -153,7 +154,7 @@ package final class SnapshotStream<Connection: CallConnection> {
 /// Reads a copy of the backend block by block, and encodes it as `SnapshotResponse` messages. It can be used on any
 /// thread.
 struct SnapshotSource: Sendable {
-    /// The number of the copy's bytes in one message, which is the same as in etcd.
+    /// The number of database bytes in one `SnapshotResponse`, which is the same as in etcd.
     static let messageBytes = 32 << 10
 
     private let snapshot: BackendSnapshot
@@ -177,7 +178,8 @@ struct SnapshotSource: Sendable {
 
     func close() { snapshot.copy.close() }
 
-    /// Reads up to `messages` pieces of the copy. The last piece is followed by a message with the digest.
+    /// Reads the next block of the database snapshot, and encodes it as up to `messages` messages. At the end of the
+    /// snapshot, one more message is added, with the SHA-256.
     func read(at position: Position, messages: Int) throws -> Block {
         var block = Block(messages: [], next: position)
         let bytes = try snapshot.copy.read(at: position.offset, count: Self.messageBytes * messages)

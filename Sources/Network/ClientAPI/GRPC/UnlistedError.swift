@@ -1,7 +1,8 @@
 internal import MartletEtcdProto
 
-/// An error without a code in etcd's list, for which etcd sends UNKNOWN. gRPC clients get UNKNOWN here, too. Clients of
-/// the JSON gateway get `code`, because UNKNOWN is status 500 there, an error of the server.
+/// An error to which etcd assigns no gRPC code, and which it therefore sends as UNKNOWN. This server also sends UNKNOWN
+/// to gRPC clients. Clients of the JSON gateway get `code` instead, because UNKNOWN would become HTTP status 500, a
+/// server error.
 struct UnlistedError: Error, CustomStringConvertible {
     var code: GRPCCode
     var description: String

@@ -10,21 +10,21 @@ internal import MartletWatch
 internal import NIOCore
 internal import SwiftProtobuf
 
-/// Serves the `etcdserverpb.Watch/Watch` calls of one event loop. It passes requests and responses between the
-/// connections and a `WatchHub`, and passes the hub's requests and the member's reports between the hub and the member.
-/// Used on its event loop only.
+/// Serves the `etcdserverpb.Watch/Watch` calls of one event loop. A `WatchHub` keeps the watches and matches events to
+/// them. This class connects that hub to the clients on one side, and to the member on the other. Used on its event
+/// loop only.
 final class WatchStreams<Connection: CallConnection> {
-    /// One watch stream. A client's stream has `call` and `connection`; the stream of a service inside the server has
-    /// `local`. These are separate properties rather than an enum, because copying an enum with a generic payload looks
-    /// up its type metadata each time.
+    /// One watch stream. A client's stream has `call` and `connection`; a stream opened by the lock or election service
+    /// has `local`. These are separate properties rather than an enum, because copying an enum with a generic payload
+    /// looks up its type metadata each time.
     private final class Stream {
         let client: StreamClient
         let call: CallKey?
-        /// The client's connection, or nil if the stream belongs to a service inside the server.
+        /// The client's connection, or nil if the server's own lock or election service opened the stream.
         let connection: Connection?
         let local: (id: UInt64, events: LocalMember.Events.Continuation)?
         var isPaused = false
-        /// The bytes of memory reserved for responses that the hub may produce and that have not been sent yet.
+        /// The bytes of memory reserved for this stream's upcoming watch responses, which have not been sent yet.
         var reservedBytes = 0
         /// The bytes sent so far of a message that is being sent in pieces.
         var pieceBytes: Int = 0
@@ -47,11 +47,11 @@ final class WatchStreams<Connection: CallConnection> {
 
     /// The maximum number of events processed in one step, so that a long backlog does not block the event loop.
     private static var workLimit: Int { 4_000 }
-    /// The delay before requests are submitted again after the member's mailbox was full.
+    /// The delay before requests are submitted again after the member's request queue was full.
     private static var retryDelay: TimeAmount { .milliseconds(10) }
 
-    /// The delay before the next batch of failed streams is ended. Without a delay, the event loop would end all of
-    /// them before it reads a socket again.
+    /// Watch streams that have failed are ended in batches, with this delay in between. Without it, the event loop
+    /// would end all of them before it reads a socket again.
     private static var pauseAfterFailures: TimeAmount { .milliseconds(1) }
 
     /// The upper bound on the configured progress interval, so that a deadline cannot overflow.
@@ -59,7 +59,7 @@ final class WatchStreams<Connection: CallConnection> {
 
     private let eventLoop: any EventLoop
     private let limits: CallLimits
-    /// Submits requests to the member, and returns false if the member's mailbox is full.
+    /// Submits requests to the member, and returns false if the member's request queue is full.
     private let submit: ([ClientRequest]) -> Bool
     /// The callback that is told of each message sent, each ended call and each refused watch.
     private let report: (Event) -> Void
@@ -68,7 +68,7 @@ final class WatchStreams<Connection: CallConnection> {
     private var hub: WatchHub
     private var streams: [Int: Stream] = [:]
     private var numbers: [CallKey: Int] = [:]
-    /// The hub's stream number for each watch of a service inside the server, by the watch's ID.
+    /// For each watch opened by the lock or election service, the number of its stream in `streams`, by watch ID.
     private var locals: [UInt64: Int] = [:]
     private var lastLocal: UInt64 = 0
     /// Requests that the member has not accepted yet.
@@ -125,7 +125,7 @@ final class WatchStreams<Connection: CallConnection> {
         }
     }
 
-    /// Opens a watch for a service inside the server.
+    /// Opens a watch for the server's own lock or election service.
     /// - Returns: the ID to pass to ``close(local:)``, which is never 0.
     func open(
         _ range: KeyRange, from revision: Int64, for credentials: CallCredentials,
@@ -142,14 +142,14 @@ final class WatchStreams<Connection: CallConnection> {
         return lastLocal
     }
 
-    /// Ends the watch of a service inside the server. Does nothing if the watch has already ended.
+    /// Ends a watch that the server's own lock or election service opened. Does nothing if the watch has already ended.
     func close(local: UInt64) {
         guard let number = locals[local] else { return }
         close(number, nil)
         processPending()
     }
 
-    /// Passes a client's `WatchRequest` to the hub.
+    /// Decodes and handles a client's `WatchRequest`.
     /// - Returns: false if `key` does not name a watch stream.
     func receive(_ message: [UInt8], on key: CallKey) -> Bool {
         guard let number = numbers[key] else { return false }
@@ -239,7 +239,7 @@ final class WatchStreams<Connection: CallConnection> {
         processPending()
     }
 
-    /// Sends the hub's output and runs its pending work.
+    /// Does a limited amount of the pending work for all watches, and sends the resulting responses.
     func processPending() {
         if hub.hasWork {
             adjustPartSize()
@@ -260,7 +260,8 @@ final class WatchStreams<Connection: CallConnection> {
                     let bytes: [UInt8] = Array(output.bytes[message])
                     let response = Result { try Etcdserverpb_WatchResponse(serializedBytes: bytes) }
                     events.yield(with: response)
-                    // A local stream has only one watch, so the stream ends when a compaction cancels that watch.
+                    // A stream of the lock or election service has only one watch. So end the stream when a compaction
+                    // cancels that watch.
                     if (try? response.get())?.canceled ?? false { events.finish() }
                 }
                 taken.append(number)
@@ -291,7 +292,7 @@ final class WatchStreams<Connection: CallConnection> {
         connection.flush()
     }
 
-    /// Charges the memory that the hub holds for the rest of a long response to the stream's client.
+    /// Charges a stream's client for the memory that the unsent rest of a long watch response occupies.
     private func holdRest(of number: Int) {
         let bytes: Int = hub.heldBytes(of: number)
         guard bytes > 0, let stream = streams[number], let call = stream.call else { return }
@@ -309,8 +310,8 @@ final class WatchStreams<Connection: CallConnection> {
             stream.reservedBytes += bytes
             return true
         }
-        // Shrink the reservation to what the hub may already use, because streams that each keep part of the memory
-        // would wait for each other.
+        // There is not enough memory. Keep only what was reserved before this attempt, because streams that each held
+        // part of what they need would wait for each other.
         _ = connection.reserve(stream.reservedBytes, for: call.stream)
         changed.append(number)
         waitingOutput.wait(call) { [unowned self] in
@@ -318,7 +319,8 @@ final class WatchStreams<Connection: CallConnection> {
             hub.resume(number)
             changed.append(number)
             processPending()
-            // The watch may have ended meanwhile, so release whatever part of the reservation it has not used.
+            // The watch may have ended while it waited for memory, so release whatever it has not used of the new
+            // reservation.
             _ = connection.reserve(stream.reservedBytes, for: call.stream)
             return true
         }
@@ -335,7 +337,7 @@ final class WatchStreams<Connection: CallConnection> {
             requests.append(
                 ClientRequest(callID: 0, body: .watch(request), credentials: client.credentials.current))
         }
-        // Empty the list before submitting, because responses may arrive during the call to `submit`.
+        // Empty `feedRequests` before submitting, because handling a response during `submit` may add to it.
         let refused = feedRequests
         feedRequests = []
         guard !submit(requests) else { return }

@@ -26,8 +26,8 @@ extension GRPCStatus {
         }
     }
 
-    /// The JSON body for a failed unary call. Clients written for etcd up to 3.5 read `error`, and newer ones
-    /// `message`.
+    /// The JSON body for a failed unary call. The text is in two fields: clients written for etcd up to 3.5 read
+    /// `error`, and newer clients read `message`.
     var jsonBody: String {
         let text = quotedMessage
         return #"{"error":\#(text),"code":\#(code),"message":\#(text)}"#

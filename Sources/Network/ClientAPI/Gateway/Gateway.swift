@@ -29,7 +29,8 @@ final class Gateway: CallConnection {
     let id: UInt32 = 0
     /// Each call counts as a separate client, because an HTTP/1.1 connection has only one call at a time.
     func client(of stream: StreamID) -> UInt32 { UInt32(stream) }
-    /// Charges a call to the pool for bytes without credit, because JSON requests never wait for flow-control credit.
+    /// Charges a call in progress to the memory budget. It counts as `uncredited`, the memory that was taken without a
+    /// prior grant, because JSON requests never wait for flow-control credit.
     func beginWork(requestBytes: Int) { memory.add(MemoryUsage(uncredited: requestBytes + ClientLimits.callBytes)) }
     func endWork(requestBytes: Int) { memory.add(MemoryUsage(uncredited: -requestBytes - ClientLimits.callBytes)) }
     var remoteAddress: SocketAddress? { nil }
@@ -41,11 +42,11 @@ final class Gateway: CallConnection {
     /// The calls whose response is not complete.
     private var calls: [StreamID: GatewayCall] = [:]
     private var lastStream: StreamID = 0
-    /// The unary calls that the next iteration submits to the service.
+    /// The unary calls that have arrived, which the next `run()` submits as one batch.
     private var unaryCalls: [UnaryCall] = []
     private var events: [StreamEvent] = []
     private var cancellations: [StreamID] = []
-    /// The calls that have output to write in the next iteration.
+    /// The calls that have output, which the next `run()` writes to their clients.
     private var writers: [GatewayCall] = []
     private var drained: [GatewayCall] = []
     /// All calls that may hold memory, from the first byte of their request to the last byte of their response.
@@ -60,7 +61,7 @@ final class Gateway: CallConnection {
     var text: [UInt8] = []
     var printer = MessagePrinter(GatewayRoute.catalog)
 
-    /// Whether the member is not serving clients now, so that any call may be held back indefinitely.
+    /// Whether the member is currently not serving clients, so that any call may have to wait indefinitely.
     var mayHoldCalls: Bool { !service.member.servesClients }
 
     /// - Parameter service: a service that is used by this gateway only.
@@ -166,7 +167,7 @@ final class Gateway: CallConnection {
 
     // MARK: The loop's iterations
 
-    /// Schedules a call to write its output in the next iteration.
+    /// Schedules an event-loop task, unless one is pending, in which `call` writes its queued output.
     func schedule(_ call: GatewayCall) {
         writers.append(call)
         schedule()
@@ -247,7 +248,7 @@ extension Gateway {
         calls.removeValue(forKey: stream)?.finish(GRPCStatus(code: code, message: message))
     }
 
-    /// Does nothing, because queued output is written in the gateway's next iteration anyway.
+    /// Does nothing, because queuing output already schedules an event-loop task that writes it.
     func flush() {}
 
     func pauseReading(_ stream: StreamID) { calls[stream]?.pauseReading() }

@@ -59,25 +59,26 @@ final class GatewayCall {
     /// The state that lets a browser resume its watch after a reconnect.
     private var position = WatchPosition()
     private var isPaused = false
-    /// Whether the call has been passed to the service.
+    /// Whether the call has been passed on to the ``CallService`` that executes it.
     private(set) var isHandedOver = false
 
     /// The total length of the response's only message, if the service sends that message in pieces.
     private var messageBytes: Int?
     /// The message or piece that is being written.
     private var current: ArraySlice<UInt8>?
-    /// The printer's state inside a partly written message, or nil at the start of a message.
+    /// The state of the conversion to JSON within a partly written message, or nil at the start of a message.
     private var printer: MessagePrinter?
     /// The messages or pieces that are queued after `current`.
     private var waiting: ArraySlice<ArraySlice<UInt8>> = []
     private var hasBegun = false
     /// The final status, once it is known.
     private var outcome: GRPCStatus?
-    /// Whether the service must be notified once all queued output has been sent.
+    /// Whether the ``CallService`` must be told when all queued output has been sent, so that it can produce more.
     private var awaitsDrained = false
     private var isOver = false
 
-    /// The call's memory account. Each call counts as a separate client with one stream.
+    /// Tracks this call's use of the memory budget. Each JSON call is accounted for as a separate client with one
+    /// stream.
     private var account: ClientAccount {
         didSet { gateway.memory.add(account.held - exchange(&counted, with: account.held)) }
     }
@@ -112,7 +113,8 @@ final class GatewayCall {
         account.update(0, input: held.input, output: held.output + unsentBytes, moved: moved, at: now)
     }
 
-    /// Charges `bytes` of output to the memory account. If they do not fit, counts a refusal and returns false.
+    /// Charges `bytes` of output to this call's share of memory. If they do not fit, counts a refusal in the metrics
+    /// and returns false.
     private func queue(_ bytes: Int) -> Bool {
         let fits: Bool = account.queue(bytes, in: 0, gateway.memory.level)
         if fits { held.output += bytes } else { gateway.refused(.responseMemory) }
@@ -217,7 +219,7 @@ extension GatewayCall {
         }
     }
 
-    /// Passes the received messages to the service, unless it has paused reading.
+    /// Converts the JSON objects received so far to protobuf requests and submits them, unless reading is paused.
     private func readMessages() {
         do throws(GRPCStatus) {
             while !isPaused, let text = try nextMessage() {
@@ -281,7 +283,7 @@ extension GatewayCall {
         if !isOver { account.hold(bytes, for: 0) }
     }
 
-    /// Queues the service's next message, which is written in the gateway's next iteration.
+    /// Queues the next protobuf message of the response. A later event-loop task writes it as JSON.
     func send(_ message: ArraySlice<UInt8>) {
         guard !isOver, outcome == nil else { return }
         guard queue(message.count) else { return refuse(.tooManyQueuedBytes) }
@@ -289,7 +291,8 @@ extension GatewayCall {
         awaitsDrained = true
     }
 
-    /// Queues a piece of the response's only message. `left` is the number of bytes that follow this piece.
+    /// Queues one piece of a response that consists of a single long message. `left` is the number of bytes that follow
+    /// this piece.
     func send(piece: ArraySlice<UInt8>, left: Int) {
         if messageBytes == nil { messageBytes = piece.count + left }
         send(piece)

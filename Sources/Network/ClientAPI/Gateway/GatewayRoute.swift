@@ -13,7 +13,7 @@ struct GatewayRoute: Sendable {
     /// The method that serves the RPC, or nil if this server does not implement it.
     var method: Method?
 
-    /// Whether a call may last until its client ends it: a stream, or a lock that others hold.
+    /// Whether a call to this route may stay open indefinitely, as a stream does, or a `Lock` call that waits its turn.
     var mayWait: Bool { messages.isServerStream || method?.isComposed ?? false }
 
     /// The error to respond with if ``method`` is nil.

@@ -5,7 +5,7 @@ internal import NIOHTTP1
 internal import NIOWebSocket
 
 // This extension performs the WebSocket handshake (RFC 6455 section 4.2). Any request on a connection may upgrade it,
-// not only the first, because proxies take the connection for a WebSocket from their pool.
+// not only the first, because a proxy may reuse a pooled connection for a WebSocket.
 extension WebSocketHandler {
     /// The subprotocol that announces a token. Browser scripts cannot set headers on a WebSocket, so they request two
     /// subprotocols: this one, and then the token.
@@ -27,7 +27,8 @@ extension WebSocketHandler {
             && routes.endpoints.gatewayHeaders(for: request) != nil
     }
 
-    /// Answers a request that ``accepts(_:_:isSecure:)``, and replaces the handlers for HTTP.
+    /// Completes the WebSocket handshake, and replaces the connection's HTTP handlers with WebSocket handlers. The
+    /// request must have passed ``accepts(_:_:isSecure:)``.
     static func upgrade(
         _ head: HTTPRequestHead, _ gateway: Gateway, isSecure: Bool, from context: ChannelHandlerContext
     ) {

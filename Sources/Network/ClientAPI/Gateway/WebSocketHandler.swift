@@ -16,7 +16,7 @@ final class WebSocketHandler: ChannelDuplexHandler {
     private var context: ChannelHandlerContext?
     private var call: GatewayCall?
     private var reads = PausableReads()
-    /// Whether a result has been sent in part, so that the next frame is a continuation frame.
+    /// Whether only part of a WebSocket message has been sent, so that the next frame must be a continuation frame.
     private var isInMessage = false
     private var hasSentClose = false
 
@@ -102,7 +102,8 @@ extension WebSocketHandler: HTTPResponseWriter {
     var channel: (any Channel)? { context?.channel }
     var isWritable: Bool { context?.channel.isWritable ?? false }
 
-    /// Sends the body as one text message and closes. The HTTP status is dropped, because the body also has the status.
+    /// Sends `body` as one text message and closes the WebSocket. `status` is ignored, because the JSON body contains
+    /// the status too.
     func respond(_ status: HTTPResponseStatus, _ headers: HTTPHeaders, _ body: ByteBuffer) {
         send(.text, body)
         end()

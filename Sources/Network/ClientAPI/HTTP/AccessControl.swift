@@ -42,8 +42,8 @@ package struct AccessControl: Sendable {
 
     /// Returns whether the request may come from a foreign page that has pointed its own DNS name at this server.
     func mayBeRebound(_ request: HTTPRequest) -> Bool {
-        // A browser always sends `Host`, and lets no script set a `Sec-` header, so these checks exempt only other
-        // clients.
+        // Exempt requests that have no `Host` or that have the `Sec-` header below. Neither can come from a web page: a
+        // browser always sends `Host`, and lets no script set a `Sec-` header.
         guard let namesForPages, !request.isSecure, request.host != nil,
             !request.headers.contains(name: "Sec-Martlet-Tool")
         else { return false }
@@ -51,9 +51,9 @@ package struct AccessControl: Sendable {
         return !IPAddress.isValid(name) && !namesForPages.contains(Self.canonical(name))
     }
 
-    /// Returns whether a request needs the check against DNS rebinding. A page's `GET` to its own origin has no
-    /// `Origin` header, so everything that shows keys on a `GET` is included: the console, its endpoints, and the
-    /// gateway's server-sent events.
+    /// Returns whether a request needs the check against DNS rebinding. That is any request with an `Origin` header.
+    /// Browsers omit that header from a same-origin `GET`, so everything that shows keys on a `GET` is checked too: the
+    /// web console, its endpoints, and the JSON gateway's server-sent events.
     private static func concernsPages(_ request: HTTPRequest) -> Bool {
         request.origin != nil || request.path.hasPrefix("/console") || request.path.hasPrefix("/martlet/v1/")
             || request.method == "GET" && !request.values(of: "request").isEmpty

@@ -23,7 +23,7 @@ extension CallService: MemberProbe {
 
     package func statistics() -> EventLoopFuture<MemberStatistics?> {
         let promise = eventLoop.makePromise(of: MemberStatistics?.self)
-        // A member that stops with the request in its mailbox never responds, so a timeout races with the response.
+        // Use a timeout, because the member never responds if it stops while this request is still in its queue.
         let timeout = eventLoop.scheduleTask(in: limits.probeTimeout) { promise.succeed(nil) }
         let bound = NIOLoopBound((promise: promise, timeout: timeout), eventLoop: eventLoop)
         let eventLoop = self.eventLoop

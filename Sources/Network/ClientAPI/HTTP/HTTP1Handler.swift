@@ -46,8 +46,8 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
     static func install(on channel: any Channel, _ routes: HTTPRoutes) throws {
         channel.enableTCPKeepalive()
         let pipeline = channel.pipeline.syncOperations
-        // The idle handler tracks only reads, because it would allocate a promise for each write. `lastResponse` tracks
-        // the writes instead.
+        // Let `IdleStateHandler` track only reads, because it would allocate a promise for each write. The time of the
+        // last write is kept in `lastResponse` instead.
         try pipeline.addHandler(IdleStateHandler(readTimeout: idleLimit))
         let isSecure = TLSPeer.isSecure(channel)
         try pipeline.addHTTP1Requests { WebSocketHandler.accepts($0, routes, isSecure: isSecure) }
@@ -126,13 +126,14 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
         } else if event as? ChannelEvent == .inputClosed, case .call(let call) = exchange,
             call.route.mayWait || routes.gateway?.mayHoldCalls ?? false
         {
-            // A half-closed client cannot be told from one that has gone, so close the connection if the call may wait
-            // for long. The client still gets the responses to calls that do not wait.
+            // The client has shut down its sending side, which looks the same as a client that is gone. Close the
+            // connection, because this call may wait for long. Calls that do not wait still get their responses.
             context.close(promise: nil)
         } else if event as? ChannelEvent == .inputClosed, case .endpoint(let request) = exchange,
             request.path == KeyUsage.path
         {
-            // Also treat a half-closed client as gone during a usage scan, which may take seconds.
+            // The client has shut down its sending side. Treat it as gone, because the scan of key sizes that it asked
+            // for may take seconds.
             context.close(promise: nil)
         }
         context.fireUserInboundEventTriggered(event)

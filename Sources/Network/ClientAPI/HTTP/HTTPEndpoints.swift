@@ -60,7 +60,7 @@ package struct HTTPEndpoints: Sendable {
     }
 
     /// Returns the headers to add to the response if ``InspectionEndpoints`` serves the request, and nil otherwise.
-    /// Those endpoints show keys to browsers, so they are off whenever the gateway is off.
+    /// Those endpoints show keys to browsers, so they are off whenever the JSON gateway is off.
     func inspectionHeaders(for request: HTTPRequest) -> HTTPHeaders? {
         guard hasGateway, case .client(let access) = scope,
             InspectionEndpoints.serves(request, hasConsole: console != nil), access.intercept(request) == nil

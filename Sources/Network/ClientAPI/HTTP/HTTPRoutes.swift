@@ -8,7 +8,8 @@ struct HTTPRoutes {
     enum Exchange {
         /// No response is due.
         case none
-        /// A request for a plain endpoint. ``HTTPRoutes/end(_:_:)`` responds to it, and its body is ignored.
+        /// A request for a path outside the JSON gateway, such as `/health`. ``HTTPRoutes/end(_:_:)`` responds to it,
+        /// and its body is ignored.
         case endpoint(HTTPRequest)
         /// A request for the gateway, whose call consumes the request's body.
         case call(GatewayCall)
@@ -42,8 +43,8 @@ struct HTTPRoutes {
         case .call(let call): call.endRequest()
         case .endpoint(let request):
             if let headers = endpoints.inspectionHeaders(for: request) {
-                // Respond in a new task: a pipelined request can arrive while the service is sending the previous
-                // response, and the service is not reentrant.
+                // Respond in a new event-loop task. A pipelined request can arrive while `CallService` is still sending
+                // the previous response, and that class is not reentrant.
                 return probe.eventLoop.assumeIsolated().execute { inspection.respond(to: request, headers, response) }
             }
             endpoints.response(to: request, by: probe).assumeIsolated().whenSuccess { result in

@@ -25,7 +25,7 @@ struct HealthChecks {
     let tlsFiles: TLSFileReports
     let fetchPeerReports: Console.PeerReportFetcher
 
-    /// The checks that each of the two paths runs.
+    /// The checks that `/livez` and `/readyz` run.
     static let kinds: [(path: String, checks: [Check])] = [
         ("/livez", [.serializableRead]),
         (

@@ -6,11 +6,12 @@ internal import NIOCore
 /// The `peer_connections` health check. It tests whether this member reaches every live voter, so that the member is
 /// still part of a quorum whichever voter stops next.
 ///
-/// Two members that have each other's outdated address both work through the leader, but cannot elect a new leader
-/// without it. The check asks the leader which voters are alive, because the leader gets a response to each heartbeat.
+/// Two followers that cannot reach each other, for example because of outdated addresses, work normally while the
+/// leader lives. But they cannot elect a new leader together. The check asks the leader which voters are alive, because
+/// the leader gets a response to each heartbeat.
 struct PeerConnectionCheck: Sendable {
-    /// The time between the two reports that are fetched from the leader. It spans many heartbeats, and is longer than
-    /// fetched reports are cached.
+    /// The check compares two status reports from the leader, fetched this far apart. The interval spans many
+    /// heartbeats, and is longer than a fetched report stays cached.
     private static let interval: TimeAmount = .seconds(1)
 
     let loop: any EventLoop

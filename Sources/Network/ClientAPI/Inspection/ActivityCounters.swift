@@ -48,7 +48,7 @@ package final class ActivityCounters {
     private var shift: Int = 0
     private var samples: Int = 0
     private var lastRecovery: UInt64
-    /// A reused buffer for a client's name in the tables: its address, followed by its user.
+    /// A reused buffer for the name under which a client is counted: its address, followed by its user name.
     private var name: [UInt8] = []
 
     package init(start: NIODeadline, seed: UInt64) {

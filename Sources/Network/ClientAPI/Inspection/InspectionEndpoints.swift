@@ -54,9 +54,9 @@ struct InspectionEndpoints {
         }
     }
 
-    /// Responds to a gRPC call for one of the endpoints, which lets a user authenticate with a certificate. The request
-    /// is the target of the equivalent GET, and the response is its JSON. Both are wrapped in a
-    /// `google.protobuf.StringValue`.
+    /// Serves an inspection endpoint, such as that of `martletctl du`, over gRPC, where a user can authenticate with a
+    /// certificate. The request is the path and query of the equivalent HTTP GET, and the response is the same JSON.
+    /// Both are wrapped in a `google.protobuf.StringValue`.
     func respond(
         to call: UnaryCall, on connection: ServerConnection, while isWanted: @escaping () -> Bool,
         then: @escaping () -> Void

@@ -1,10 +1,11 @@
 internal import Base
 package import MartletUsage
 
-/// Tracks the names with the heaviest load among any number of names, in a fixed amount of memory.
+/// Tracks which names, such as clients or key prefixes, cause the heaviest load. It uses a fixed amount of memory,
+/// however many names there are.
 ///
-/// Each name hashes to a set of eight slots. A new name replaces the lightest of them and inherits its rank, as in
-/// Space-Saving (Metwally, Agrawal and El Abbadi, 2005), so that a flood of light names displaces no heavy one. A
+/// Each name hashes to a set of eight slots. A new name takes the slot with the lowest score and inherits that score,
+/// as in Space-Saving (Metwally, Agrawal and El Abbadi, 2005). So a flood of light names displaces no heavy one. A
 /// name's load is counted only since it got its slot, so the load is never overestimated.
 package struct LoadTable {
     /// The maximum length of a name in bytes. Longer names are truncated.
@@ -14,7 +15,8 @@ package struct LoadTable {
     private struct Slot {
         var hash: UInt64 = 0
         var length: Int = 0
-        /// The name's weight plus the rank inherited from the name that it replaced. A free slot has rank 0.
+        /// The score that decides which slot is reused first: the weight of this slot's load, plus the score of the
+        /// slot's previous occupant. It is 0 for a free slot.
         var rank: Int = 0
         var load: Activity.Load = Activity.Load()
     }

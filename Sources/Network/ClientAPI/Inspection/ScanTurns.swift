@@ -1,13 +1,14 @@
 internal import NIOCore
 
-/// Lets the key scans of one event loop read their parts in turn, with a pause after each part. An event loop runs all
-/// due tasks before it polls its sockets, so scans with a timer each would starve the loop's clients.
+/// Makes the key scans of one event loop take turns: one scan reads one batch of keys, and a pause follows. An event
+/// loop runs all due tasks before it polls its sockets, so a separate timer for each scan would starve the loop's
+/// clients.
 final class ScanTurns {
     private static let pause: TimeAmount = .microseconds(50)
 
     /// The number of scans in progress.
     var count: Int = 0
-    /// The steps that wait for their turn, at most one for each scan.
+    /// The closures that wait for their turn to read a scan's next batch of keys. Each scan has at most one here.
     private var waiting: [() -> Void] = []
     private var isScheduled: Bool = false
 

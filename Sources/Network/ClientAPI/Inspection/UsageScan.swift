@@ -7,8 +7,9 @@ internal import MartletUsage
 internal import NIOCore
 internal import Platform
 
-/// Adds up the sizes of the keys under a prefix, for `martletctl du`. The scan is a streamed range, so it reads one
-/// revision, has the caller's permissions, and holds one part in memory. Used on its service's event loop only.
+/// Adds up the sizes of the keys under a prefix, for `martletctl du`. The scan works like a `RangeStream` call: it
+/// reads one revision, has the caller's permissions, and holds one batch of keys in memory at a time. Used on its
+/// service's event loop only.
 final class UsageScan {
     private let service: CallService<ServerConnection>
     private let credentials: CallCredentials
@@ -69,7 +70,8 @@ final class UsageScan {
 }
 
 extension CallService {
-    /// Submits one request on behalf of a client. Must not be called while responses are being processed.
+    /// Submits one request to the member on behalf of a client. Do not call this while handling a response from the
+    /// member.
     func ask(
         _ body: ClientRequest.Body, for credentials: CallCredentials, within timeout: TimeAmount? = nil,
         _ receive: @escaping InnerReceiver

@@ -33,9 +33,9 @@ package struct CallCounters: Sendable {
     package private(set) var hashes = Histogram(from: 0.01, doubling: 15)
     package private(set) var bytesReceived: UInt64 = 0
     package private(set) var bytesSent: UInt64 = 0
-    /// The number of bounded-staleness reads whose response had become too old by the time it was to be sent.
+    /// The number of reads whose result was older than the client's staleness limit by the time it was to be sent.
     package var boundedReadsLate: UInt64 = 0
-    /// The number of calls that a limit refused before they reached the member, by that limit.
+    /// The number of calls that were refused before they reached the member, by the limit that they exceeded.
     package var refusals: [RefusalCause: UInt64] = [:]
     /// The current watch gauges, which ``CallService/metrics`` fills in.
     package var watches = Watches()

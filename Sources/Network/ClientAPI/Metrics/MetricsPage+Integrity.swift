@@ -3,7 +3,8 @@ internal import MartletBackend
 internal import MartletIntegrity
 internal import MartletMemberCore
 
-// These metrics show whether the members have the same state, by their apply checksums. etcd has no counterpart.
+// These metrics show whether the members have the same state. Members find that out by comparing checksums of the
+// changes that they have applied. etcd has no counterpart.
 extension MetricsPage {
     func addIntegrity(to out: inout MetricsText) {
         out.gauge(

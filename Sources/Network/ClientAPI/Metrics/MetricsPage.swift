@@ -248,7 +248,7 @@ package struct MetricsPage: Sendable {
             out.counter("grpc_server_started_total", "Calls started.", calls.started[method.rawValue], labels(method))
         }
         for method in Method.allCases {
-            // A unary call starts when its one message has arrived, so the count of started calls is reused here.
+            // A unary call receives exactly one message, so the count of started calls also serves as this count.
             out.counter(
                 "grpc_server_msg_received_total", "Messages received.", calls.started[method.rawValue], labels(method))
         }
@@ -307,7 +307,7 @@ package struct MetricsPage: Sendable {
             process.networkReceivedBytes)
         out.counter(
             "process_network_transmit_bytes_total", "Bytes sent by the network namespace.", process.networkSentBytes)
-        // Pages are made one at a time on their event loop: the only scrape in progress is this one.
+        // The gauge is always 1: an event loop renders one metrics page at a time, so only this scrape is in progress.
         out.gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.", 1)
         for (code, count) in [("200", health.scrapes), ("500", 0), ("503", health.failedScrapes)] {
             out.counter("promhttp_metric_handler_requests_total", "Scrapes by HTTP code.", count, [("code", code)])

@@ -26,7 +26,8 @@ struct CallStage {
         var result: [CallStage] = []
         var last = Instant(nanoseconds: start.uptimeNanoseconds)
         for (name, bound) in bounds {
-            // The member records the times of its iterations, and an iteration may have begun before the call arrived.
+            // Never let a stage end before it starts. The member's timestamps are those of its rounds of work, and a
+            // round may have begun before the call arrived.
             let end = max(last, bound)
             result.append(CallStage(name: name, start: last, end: end))
             last = end

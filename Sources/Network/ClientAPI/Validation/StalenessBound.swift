@@ -5,7 +5,7 @@ package enum StalenessBound {
     /// The largest accepted bound in milliseconds, about 49 days. A larger value would be a client's mistake.
     package static let longest: UInt64 = 4_294_967_295
 
-    /// - Throws: the client's error when the value is not a whole number of milliseconds up to ``longest``.
+    /// - Throws: the error to send to the client, unless `value` is a whole number of milliseconds up to ``longest``.
     package static func parse(_ value: [UInt8]) throws(EtcdError) -> Duration {
         var milliseconds: UInt64 = 0
         for byte in value {

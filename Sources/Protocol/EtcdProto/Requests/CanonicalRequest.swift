@@ -1,16 +1,16 @@
 internal import SwiftProtobuf
 
-/// Converts a client's request to the bytes that etcd would put into the raft log. etcd logs a request as its own
-/// encoder writes it, not as the client sent it, and its older decoder distinguishes an empty field from an absent one.
-/// So every member must get the same bytes (docs/internals/compatibility.md).
+/// Converts a client's request to the bytes that etcd would put into the raft log. etcd re-encodes a request instead of
+/// logging the client's bytes. The difference matters because older etcd versions tell an empty field from an absent
+/// one, and all members must apply the same request (docs/internals/compatibility.md).
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public enum CanonicalRequest {
-    /// Maximum nesting depth of messages that are re-encoded: 128 nested transactions, etcd's limit unless
-    /// `--max-txn-ops` is raised. Canonical requests are not re-encoded and have no such limit.
+    /// The maximum nesting depth of a message that is re-encoded. It allows 128 nested transactions, which is etcd's
+    /// limit unless `--max-txn-ops` is raised. A request that is already in etcd's encoding has no such limit.
     private static let messageDepth = 260
 
-    /// Returns the canonical encoding of a `PutRequest`.
-    /// - Parameter form: the form of `message` that its decoder reported.
+    /// Returns a `PutRequest` in its canonical encoding, the one that etcd's encoder produces.
+    /// - Parameter form: how `message` compares with that encoding, as found when it was decoded.
     /// - Returns: `message` itself if it is canonical, as almost every request is.
     /// - Throws: if versions of etcd interpret the request differently.
     public static func put(_ message: [UInt8], _ form: WireForm) throws(EtcdError) -> [UInt8] {

@@ -1,5 +1,6 @@
-/// Reads the fields of one request like etcd's generated decoders, and records in `form` whether etcd's encoder would
-/// produce the same bytes: each field at most once, ascending, no default values, unknown fields last.
+/// Reads the fields of one request like etcd's generated decoders. It records in `form` whether etcd's encoder would
+/// produce the same bytes. That encoder writes each field at most once, in ascending order, omits default values, and
+/// puts unknown fields last.
 ///
 /// A field with an unexpected wire type is skipped as unknown, as google.golang.org/protobuf (etcd 3.7) does.
 /// gogo/protobuf (3.4 to 3.6) refuses such a message, so its form becomes `WireForm.disputed`.
@@ -59,8 +60,8 @@ struct FieldReader {
 
     // MARK: Other fields
 
-    /// Records a field of the `oneof` whose fields are numbered `first` to `last`. Such a field is canonical even if it
-    /// has its default value.
+    /// Records a field of the `oneof` whose fields are numbered `first` to `last`. Unlike other fields, etcd's encoder
+    /// writes it even if it has its default value.
     mutating func readMember(_ first: Int, through last: Int) {
         if self.last >= first { note(.equivalent) }
         self.last = last
@@ -77,6 +78,7 @@ struct FieldReader {
         return range
     }
 
-    /// Records an unknown field. etcd encodes unknown fields last, so a known field after this one is not canonical.
+    /// Records an unknown field. etcd encodes unknown fields last, so a message with a known field after this one
+    /// differs from etcd's encoding.
     mutating func readUnknown() { last = .max }
 }

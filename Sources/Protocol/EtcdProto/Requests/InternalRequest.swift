@@ -3,7 +3,7 @@
 /// Format: docs/formats/backend.md, "Raft entries".
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct InternalRequest: Sendable {
-    /// The fields of the envelope that contain a request, by number.
+    /// The kinds of request in an `InternalRaftRequest`, by their field numbers.
     public enum Kind: Int, Sendable {
         case range = 3
         case put = 4
@@ -39,9 +39,9 @@ public struct InternalRequest: Sendable {
 
     public enum Body: Sendable {
         case request(Kind, Range<Int>)
-        /// A request of the v2 API inside the envelope.
+        /// A request of etcd's v2 API, given by its position in the log entry's bytes.
         case legacy(Range<Int>)
-        /// The envelope contains only fields that this version does not know.
+        /// The `InternalRaftRequest` contains only fields that this version does not know.
         case unknown(field: Int)
         case none
     }

@@ -1,8 +1,9 @@
 /// Wraps a transaction in an outer transaction that has no other operations, and unwraps the response.
 ///
-/// Up to etcd 3.6, only the member that received a transaction checks its ranges. The other members drop these ranges
-/// first, and so execute a transaction that the receiving member refuses for a compacted or future revision. Wrapping
-/// prevents this, because the ranges of nested transactions are not dropped (docs/internals/compatibility.md).
+/// Up to etcd 3.6, only the member that received a transaction runs its range operations; the other members drop them.
+/// If a range asks for a compacted or future revision, the receiving member refuses the transaction while the others
+/// execute it. Wrapping prevents this, because the ranges of nested transactions are not dropped
+/// (docs/internals/compatibility.md).
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public enum NestedTxn {
     /// A `TxnRequest` whose only operation is `request`.
@@ -15,7 +16,8 @@ public enum NestedTxn {
         return out
     }
 
-    /// Returns the inner `TxnResponse` from the response to a wrapped transaction, with the outer response's header.
+    /// Takes the response to a transaction that ``request(_:)`` nested in another one. Returns the nested transaction's
+    /// `TxnResponse`, with the header of the outer response.
     public static func response(_ response: ArraySlice<UInt8>) throws(WireError) -> [UInt8] {
         let bytes = Array(response)
         let outer = try WireMessage(bytes)

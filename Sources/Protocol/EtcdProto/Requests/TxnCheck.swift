@@ -1,8 +1,10 @@
 /// Decodes transactions and checks them before they are proposed, exactly like etcd.
 ///
-/// The order of the checks determines which error a client receives: the number of operations, empty compare keys, each
-/// operation of the then-branch and of the else-branch, nested ones included; then keys that are changed twice in the
-/// then-branch, then in the else-branch.
+/// The order of the checks determines which error a client receives:
+/// 1. the number of operations;
+/// 2. empty keys in compares;
+/// 3. each operation of the then-branch and then of the else-branch, including nested operations;
+/// 4. keys that are changed twice, first in the then-branch and then in the else-branch.
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 public struct TxnCheck: Sendable {
     /// Maximum number of operations in one list of a transaction. Nested transactions may use what remains of their

@@ -38,8 +38,8 @@ public struct TxnCommand: Sendable, Equatable {
     public private(set) var compares: [CompareCommand] = []
     public private(set) var operations: [Operation] = []
     public private(set) var form = WireForm.canonical
-    /// The operations of the else-branch being read. They are decoded after those of the then-branch, with which the
-    /// message may interleave them, so that each branch is contiguous in `operations`.
+    /// The positions of the else-branch's operations in the transaction being read. A message may interleave the two
+    /// branches, so these are decoded after the then-branch. That keeps each branch contiguous in `operations`.
     private var elseOperations: [Range<Int>] = []
 
     /// A transaction without compares and operations.
@@ -164,8 +164,8 @@ public struct TxnCommand: Sendable, Equatable {
         }
     }
 
-    /// Extends ranges with a present but empty `range_end` to the end of the keys, as etcd up to 3.6 interprets them.
-    /// - Parameter zero: the range of a single zero byte in the decoded bytes.
+    /// Makes each range whose `range_end` is present but empty extend to the last key, as in etcd up to 3.6.
+    /// - Parameter zero: the position of a zero byte in the decoded bytes, to use as the new `range_end`.
     public mutating func openEmptyRangeEnds(_ zero: Range<Int>) {
         for index in compares.indices { compares[index].rangeEnd.openIfEmpty(zero) }
         for index in operations.indices {
@@ -190,8 +190,8 @@ extension DeleteRangeCommand {
 
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 extension Range<Int> {
-    /// Replaces the position of a present but empty field with `zero`. An absent field is `0..<0`, which no present
-    /// field can be, because the envelope's tag is at offset 0 of an entry.
+    /// If this is the position of a field that is present but empty, replaces it with `zero`. An absent field has the
+    /// position `0..<0`. No present field does, because a log entry begins with a tag at offset 0.
     fileprivate mutating func openIfEmpty(_ zero: Range<Int>) {
         if isEmpty, lowerBound > 0 { self = zero }
     }

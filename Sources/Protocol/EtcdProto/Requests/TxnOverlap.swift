@@ -1,34 +1,33 @@
 /// Finds keys that one branch of a transaction changes twice.
 ///
-/// etcd collects, for each list of operations, the deleted ranges D and the put keys P: first the list's own deletes go
-/// into D; then each nested transaction in turn, whose puts must hit neither P of the earlier ones nor D, and whose
-/// deletes join D only afterwards; last the list's own puts, which must hit neither. The two branches of one
-/// transaction do not see each other. So in the order "own deletes, nested transactions in turn, own puts", a put is
-/// refused exactly if its key is already put, or in a range already deleted, by an earlier operation that is not in the
-/// other branch of an enclosing transaction.
+/// etcd visits each list of operations in this order: the list's own deletes, then each nested transaction in turn,
+/// then the list's own puts. It refuses a put exactly if an operation visited earlier has put the same key, or deleted
+/// a range that contains the key. Operations in opposite branches of the same transaction never conflict.
 ///
-/// Clients rely on two consequences: a delete nested before a put of its key is refused, one nested after it is not;
-/// and a `range_end` that is not above the key, including `\0` for "to the end", covers no keys here.
+/// Clients rely on two details. If one nested transaction deletes a key and another puts it, they conflict only if the
+/// delete comes first. And a `range_end` that is not above its key covers no keys here, even `\0` for "to the end".
 ///
 /// The two branches of a transaction are walked one after the other, and the changes of the first are undone while the
 /// second is walked. Because the shorter branch is walked first, the total is O(n log n).
 @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
 struct TxnOverlap: Sendable {
     private enum Change {
-        /// A put, given by the rank of its key among all put keys.
+        /// A put, given by the index of its key in the sorted list of all keys that the transaction puts.
         case put(Int)
-        /// A delete, given by the ranks of the put keys that its range covers.
+        /// A delete, given by the keys that it covers, as indexes into the sorted list of all keys that the transaction
+        /// puts.
         case delete(Range<Int>)
     }
 
     /// The positions of all distinct put keys in the message, sorted by key. A key's index here is its rank.
     private var keys: [Range<Int>] = []
-    /// The number of currently applied puts of each key, indexed by the key's rank.
+    /// For each key in `keys`, how many puts of it are in effect at the current point of the check.
     private var putCounts: [Int] = []
-    /// A Fenwick tree of differences, indexed by rank. Its prefix sum is the number of currently applied deletes that
-    /// cover a rank.
+    /// A Fenwick tree that counts the deletes in effect at the current point of the check. The prefix sum up to a key's
+    /// index in `keys` is the number of those deletes that cover the key.
     private var deleteTree: [Int] = []
-    /// The changes that the walk has applied, in order. The walk uses this list to undo and restore a branch.
+    /// The puts and deletes visited so far, in order. The list is used to undo one branch of a transaction while the
+    /// other is checked, and to restore it afterwards.
     private var trail: [Change] = []
     /// The number of operations in each branch, including nested ones, indexed by transaction.
     private var weights: [(success: Int, failure: Int)] = []
@@ -51,12 +50,14 @@ struct TxnOverlap: Sendable {
         /// Walk a list of operations, apply its changes, and record them in `trail`.
         case list(Range<Int>)
         case txn(Int)
-        /// Undo the changes of a transaction's first branch, which start at `from` in `trail`, and walk the other
-        /// branch.
+        /// Undo the changes of the transaction branch that was checked first, and then check the other branch. The
+        /// changes to undo start at index `from` of `trail`.
         case otherBranch(from: Int, Range<Int>)
-        /// Apply the changes in this part of `trail` again.
+        /// Restore the puts and deletes at these indexes of `trail`, which were undone to check a transaction's other
+        /// branch.
         case restore(Range<Int>)
-        /// Apply the puts of a list, which come last.
+        /// Check and apply the puts in a list of operations. This comes after the list's deletes and nested
+        /// transactions.
         case puts(Range<Int>)
     }
 
@@ -116,7 +117,7 @@ struct TxnOverlap: Sendable {
         }
     }
 
-    /// Adds `value` to all ranks from `rank` on.
+    /// Adds `value` to the count of covering deletes for every key from index `rank` of `keys` on.
     private mutating func add(_ value: Int, from rank: Int) {
         var i = rank + 1
         while i < deleteTree.count {
@@ -156,7 +157,8 @@ struct TxnOverlap: Sendable {
         return low
     }
 
-    /// Computes `weights`. Nested transactions follow the one that contains them, so one backward pass is enough.
+    /// Counts the operations in each branch, including nested ones, into `weights`. One backward pass is enough,
+    /// because a nested transaction is stored after its parent.
     private mutating func weigh(_ command: TxnCommand) {
         weights = [(success: Int, failure: Int)](repeating: (0, 0), count: command.txns.count)
         for index in command.txns.indices.reversed() {

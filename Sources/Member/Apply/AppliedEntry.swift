@@ -8,9 +8,9 @@ public import MartletMembership
 /// The result of applying an entry.
 public struct AppliedEntry {
     public enum Outcome: Sendable, Equatable {
-        /// The range of the encoded response in the caller's buffer.
+        /// The response was encoded into the buffer that the caller passed to `Applier.apply`, at this range.
         case response(Range<Int>)
-        /// The request was refused; the store is unchanged, except for a write beyond the quota, see `exceedsQuota`.
+        /// The request was refused. The store is unchanged unless `exceedsQuota` is set.
         case failure(EtcdError)
         /// There is no response.
         case none
@@ -19,14 +19,15 @@ public struct AppliedEntry {
     /// The ID of the request that the proposer waits for, or 0 if the entry has none.
     public var requestID: UInt64
     public var outcome: Outcome
-    /// The reads that remain when the response needs more than the budget allowed. Running them produces the response.
+    /// The reads that are still needed to produce the response, if they did not all fit into the caller's `ReadBudget`.
     public var reads: ReadRun?
-    /// Whether the entry has had no visible effect yet and must be applied again.
+    /// Whether applying the entry has paused before it had any visible effect. The caller must pass the same entry
+    /// again.
     public var isUnfinished = false
-    /// Whether this member skipped the entry because applying it needs a damaged page. Other members may have applied
-    /// it.
+    /// Whether this member skipped the entry because it needs a damaged page of the database file. Other members may
+    /// have applied the entry.
     package var isSkipped: Bool = false
-    /// Whether the response must wait until the compaction has removed its rows.
+    /// Whether the entry is a compaction whose response must wait until the compacted rows have been deleted.
     public var waitsForCompaction = false
     /// Whether the write was applied although it exceeds this member's quota. The member must then raise NOSPACE.
     public var exceedsQuota = false

@@ -34,7 +34,7 @@ extension Applier {
 
     /// Refuses an entry from the leader that this member could not apply. The leader cannot remove the entry from its
     /// own log, but this member can wait for another leader.
-    /// - Complexity: O(fields of the envelope).
+    /// - Complexity: O(top-level fields of the request).
     public static func checkAppended(_ entry: Entry) throws(EntryRefusal) {
         switch entry.type {
         case .confChangeV2: throw EntryRefusal("a configuration change of the second form, which no member makes")
@@ -94,7 +94,8 @@ extension Applier {
         return true
     }
 
-    /// The v2 tree accepts any content, but etcd exits if it cannot decode the membership below `/0`.
+    /// Checks a request of the v2 API. Only paths below `/0` matter: they hold the membership, and etcd exits if it
+    /// cannot decode that.
     private func check(_ request: V2Request) throws(EntryRefusal) {
         guard request.path.split(separator: "/").first == "0" else { return }
         try check(ClusterAttributeUpdate(request))

@@ -53,8 +53,8 @@ extension Applier {
 
     /// Applies a change of users and roles.
     ///
-    /// For an entry with a clear-text password, each member derives the same salt, which is unique among all entries of
-    /// all clusters, so that the members' files stay equal.
+    /// A clear-text password is salted with the cluster ID and the entry's index. That salt is unique, and is the same
+    /// on every member, so the members' files stay equal.
     func changeAuth(_ kind: AuthRequest.Kind, _ entry: Entry, at range: Range<Int>) throws(StoreError) {
         let request = try decoding { () throws(WireError) in try AuthRequest(kind, entry.data, at: range) }
         do throws(EtcdError) {

@@ -50,8 +50,8 @@ extension Applier {
         return (try request.bool(1), try request.text(2))
     }
 
-    /// Applies a request of the v2 API if it concerns more than the v2 tree. Invalid requests are ignored, as the v2
-    /// tree ignored them.
+    /// Applies a request of the v2 API if it sets a member's attributes or the cluster version. Invalid requests are
+    /// ignored, as etcd's v2 store ignored them.
     func apply(_ request: V2Request, at index: LogIndex) {
         v2.note(request, at: index)
         if let update = ClusterAttributeUpdate(request) { try? applyUpdate(update) }

@@ -25,11 +25,11 @@ public final class Applier {
     package var v2: V2Usage = V2Usage()
     public let limits: ApplyLimits
     let hashPassword: PasswordHash?
-    /// The counts of the requests applied since the owner last emptied this list, one element for each kind and result.
+    /// The number of applied requests for each kind and result, since the caller last emptied this list.
     public var finished: [AppliedRequests] = []
     /// The progress of a transaction whose compares take more than one call of `apply`.
     private var comparing: (index: LogIndex, evaluation: CompareEvaluation)?
-    /// The result so far of the entry whose write is unfinished.
+    /// The partial result of an entry whose write takes more than one call of `apply`.
     private var writing: AppliedEntry?
     #if DEBUG
         /// A fault to inject, for the simulation.
@@ -46,7 +46,8 @@ public final class Applier {
         self.cluster = cluster
         self.limits = limits
         self.hashPassword = hashPassword
-        // A membership from the v2 store does not contain the downgrade state.
+        // Read the downgrade state from the backend, because `cluster` lacks it if it was read from a v2 store
+        // snapshot.
         do throws(MembershipError) { try self.cluster.recoverDowngrade(from: store.backend) } catch {
             throw .backend(.malformedRow(bucket: "cluster", key: Array("downgrade".utf8), reason: "\(error)"))
         }
@@ -65,9 +66,9 @@ public final class Applier {
         return try apply(entry, header: header, &budget, isAwaited: { _ in true }, into: &out)
     }
 
-    /// Applies an entry of type `.normal` with a limited number of reads. If the budget runs out before the changes are
-    /// complete, call this method again with the same entry. If the budget runs out later, the result contains the
-    /// remaining reads of the response.
+    /// Applies an entry of type `.normal`, and reads no more than `budget` allows. If the budget runs out before the
+    /// entry's changes are complete, call this method again with the same entry. If it runs out while the response is
+    /// being read, the result contains the remaining reads.
     /// - Parameter isAwaited: whether a client waits for the response to the request with this ID. If not, nothing is
     ///   read for the response.
     public func apply(
@@ -94,7 +95,7 @@ public final class Applier {
     ) throws(ApplyError) -> AppliedEntry {
         let request: InternalRequest
         do throws(WireError) { request = try InternalRequest(entry.data) } catch {
-            // Members up to 3.5 log requests of the v2 API without the envelope.
+            // Members up to 3.5 log requests of the v2 API bare, not wrapped in an `InternalRaftRequest`.
             guard let legacy = try? V2Request(entry.data, at: entry.data.indices), !legacy.method.isEmpty else {
                 throw .malformed(index: entry.index, error)
             }
@@ -216,7 +217,7 @@ public final class Applier {
         }
     }
 
-    /// Evaluates the compares of a transaction that cover key ranges, as far as the budget allows.
+    /// Evaluates those compares of a transaction that cover key ranges. Pauses when `budget` is spent.
     private func compare(
         _ command: TxnCommand, in bytes: [UInt8], _ index: LogIndex, _ budget: inout ReadBudget,
         _ applied: inout AppliedEntry
@@ -263,15 +264,15 @@ public final class Applier {
             .authRoleRevokePermission:
             preconditionFailure("a request of the Auth service")
         case .authStatus, .authUserGet, .authUserList, .authRoleList, .authRoleGet, .downgradeVersionTest:
-            // These entries are reads by other members, or a downgrade probe. They change nothing.
+            // These requests change nothing: they are auth reads that other members have logged, or a downgrade test.
             return false
         }
         return !kind.hasNoResponse
     }
 
-    /// Gives a present but empty `range_end` the meaning that it has in the cluster version, which is the same on every
-    /// member. etcd 3.4 to 3.6 read it as "to the end", 3.7 as "this key". No etcd logs such an entry, but older
-    /// versions of Martlet did (docs/internals/compatibility.md).
+    /// Interprets a `range_end` that is present but empty according to the cluster version, so that all members agree.
+    /// etcd 3.4 to 3.6 read it as "to the end", 3.7 as "this key". No etcd logs such an entry, but older versions of
+    /// Martlet did (docs/internals/compatibility.md).
     private func openingRangeEnds(_ form: WireForm, _ bytes: [UInt8], _ open: (Range<Int>) -> Void) -> [UInt8] {
         guard form != .canonical, let version = cluster.version, version < SemanticVersion(major: 3, minor: 7) else {
             return bytes
@@ -289,7 +290,7 @@ public final class Applier {
         }
     }
 
-    /// Appends the header with the store's revision.
+    /// Appends `header` to `out`, with its revision set to the store's current revision.
     func appendHeader(_ header: ResponseHeader, to out: inout [UInt8]) {
         var header = header
         header.revision = store.currentRevision

@@ -13,7 +13,7 @@ public struct MembershipReplay {
 
     private let learnerLimit: Int
 
-    /// - Parameter learnerLimit: the limit that applied when the entries were applied.
+    /// - Parameter learnerLimit: the maximum number of learners at the time when the entries were first applied.
     public init(from cluster: RaftCluster, learnerLimit: Int = RaftCluster.defaultLearnerLimit) {
         self.cluster = cluster
         self.learnerLimit = learnerLimit

@@ -7,16 +7,16 @@ package import RaftCore
 package struct V2Usage: Sendable {
     /// The index of the last entry that holds a v2 API request, or zero if there is none.
     package private(set) var lastEntry: LogIndex = .zero
-    /// Whether clients have stored v2 keys or users. The tree `/0` does not count, because it holds only the
-    /// membership.
+    /// Whether clients have stored keys or users through the v2 API. Keys below `/0` do not count, because they hold
+    /// only the membership.
     package private(set) var hasKeys: Bool
-    /// Whether v2 keys have appeared that did not exist while this member served earlier. Unless it may drop v2 keys,
-    /// the member then stops while its files are still intact.
+    /// Whether v2 API keys have arrived while this member runs, or were there at its first start. The member then stops
+    /// while its files are still intact, unless it is allowed to drop v2 keys.
     package var hasNewKeys: Bool = false
 
     /// - Parameters:
-    ///   - hasKeys: whether the snapshot has v2 keys.
-    ///   - applied: the applied entries after the snapshot.
+    ///   - hasKeys: whether the member's last raft snapshot has keys of the v2 API.
+    ///   - applied: the applied entries after that snapshot.
     package init(hasKeys: Bool = false, applied: ArraySlice<Entry> = []) {
         self.hasKeys = hasKeys
         for entry in applied where entry.type == .normal {

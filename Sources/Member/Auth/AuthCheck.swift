@@ -27,8 +27,8 @@ extension AuthStore {
         guard rights(of: identity.user).isRoot else { throw .permissionDenied }
     }
 
-    /// Checks that the client has credentials, even if they predate a change of users and roles. As in etcd, a
-    /// certificate without a common name passes: its identity has a revision, but no user and so no rights.
+    /// Checks that the client has credentials. They may be older than the last change of users and roles. As in etcd, a
+    /// certificate without a common name passes, although it names no user and so has no rights.
     public func checkUser(_ identity: ClientIdentity) throws(EtcdError) {
         guard !isEnabled || identity != .anonymous else { throw .userEmpty }
     }
@@ -80,8 +80,8 @@ extension AuthStore {
     public typealias LeasedKeys = (LeaseID, [KeyRange]) -> Bool
 
     /// Checks that the user may execute a put.
-    /// - Parameter leased: tests the keys of the put's lease. A user who attaches a key to a lease can cause all its
-    ///   keys to be deleted, and so needs write permission for each.
+    /// - Parameter leased: tells whether all keys of the put's lease lie in given ranges. The user needs write
+    ///   permission for all those keys, because a user who attaches a key to a lease can cause them to be deleted.
     public mutating func check(
         _ command: PutCommand, in bytes: [UInt8], _ identity: ClientIdentity, leased: LeasedKeys
     ) throws(EtcdError) {

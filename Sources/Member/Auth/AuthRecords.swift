@@ -10,7 +10,7 @@ public struct UserRecord: Sendable, Equatable {
     public var roles: [[UInt8]]
     /// Whether the user has no password, and may authenticate only with a certificate.
     public var hasNoPassword: Bool
-    /// Whether the record contains options. Preserved because members compare the encoded bytes.
+    /// Whether the stored record has an `options` field. This is preserved because members compare the encoded bytes.
     var hasOptions: Bool
 
     public init(

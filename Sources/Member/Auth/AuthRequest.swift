@@ -1,6 +1,6 @@
 public import MartletEtcdProto
 
-/// A change of users and roles as stored in the log: the public API's message of the same name.
+/// A change of users and roles, decoded from a log entry. Each case matches a request message of etcd's Auth API.
 public enum AuthRequest: Sendable, Equatable {
     case enable
     case disable
@@ -34,8 +34,8 @@ public enum AuthRequest: Sendable, Equatable {
         }
     }
 
-    /// Refuses requests that members handle differently: permissions for ranges that contain no key, which etcd before
-    /// 3.6 stores.
+    /// Refuses to grant a permission for a range that contains no key. Members would disagree about such a grant,
+    /// because etcd before 3.6 stores it and later versions do not.
     public func checkBeforeProposal() throws(EtcdError) {
         if case .grantPermission(_, let permission?) = self, !permission.holdsKeys { throw .invalidAuthManagement }
     }

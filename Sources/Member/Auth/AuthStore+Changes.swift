@@ -4,8 +4,8 @@ public import MartletEtcdProto
 
 /// The rules for changes of users and roles that differ between releases of etcd.
 public struct AuthRules: Sendable, Equatable {
-    /// Whether an entry without a password creates a user who cannot log in with one, as it does since etcd 3.5. Before
-    /// 3.5 such an entry set the empty password.
+    /// Whether a log entry without a password leaves its user unable to log in by password, as it does since etcd 3.5.
+    /// Before 3.5 such an entry set the empty password.
     public var emptyPasswordIsNone: Bool
     /// Whether a permission for a range that contains no key is refused, as it is since etcd 3.6.
     public var refusesEmptyRanges: Bool

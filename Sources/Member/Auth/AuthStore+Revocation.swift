@@ -4,7 +4,8 @@ package import MartletMVCC
 // These checks make a revocation of rights take effect. They run only on the member that receives a request, and never
 // while an entry is applied, so that the member's state stays equal to that of an etcd in the same cluster.
 extension AuthStore {
-    /// Checks that a login is no older than the last change of its own user. etcd lets some calls pass at any revision.
+    /// Checks that the client's user has not changed since the client logged in. etcd lets some calls pass at any auth
+    /// revision.
     package func checkLogin(_ identity: ClientIdentity) throws(EtcdError) {
         guard isEnabled, identity.revision < revision, !identity.user.isEmpty else { return }
         guard identity.revision >= lastChange(ofUser: identity.user) else { throw .oldAuthRevision }

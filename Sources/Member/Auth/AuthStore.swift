@@ -28,8 +28,8 @@ public struct AuthStore: Sendable {
     /// The revision at which each user was added or last got a new password. A user is absent if that happened before
     /// this store was loaded.
     private var passwordRevisions: [[UInt8]: UInt64] = [:]
-    /// The revision of the last change of each user, and below of each role. A name is absent if its last change
-    /// happened before this store was loaded.
+    /// The auth revision at which each user last changed, keyed by name; `roleRevisions` is the same for roles. A name
+    /// is absent if its last change happened before this store was loaded.
     private var userRevisions: [[UInt8]: UInt64] = [:]
     private var roleRevisions: [[UInt8]: UInt64] = [:]
     /// The auth revision when this store was loaded, which is an upper bound for the revision of any earlier change.
@@ -99,10 +99,10 @@ public struct AuthStore: Sendable {
         }
     }
 
-    /// Takes over the tokens of `former`, the store that this one replaces. Tokens that the entries between the two
-    /// stores have invalidated are dropped.
+    /// Takes over the tokens of `former`, the store that this one replaces. A token is dropped if its user has since
+    /// been deleted or got another password, or if authentication is now disabled.
     public mutating func inheritTokens(of former: AuthStore) {
-        // The entries between the two stores may have enabled authentication and disabled it again.
+        // Authentication may have been enabled and disabled again by log entries that `former` never applied.
         hasBeenEnabled = hasBeenEnabled || former.hasBeenEnabled || hasStoredSwitch && !former.hasStoredSwitch
         for (name, user) in users {
             passwordRevisions[name] =
@@ -123,7 +123,8 @@ public struct AuthStore: Sendable {
         return copy
     }
 
-    /// The latest revision at which a user may have been added or deleted, or got its password or a role, or lost one.
+    /// Returns the latest auth revision at which a user may have been added or deleted, or at which the user's password
+    /// or list of roles may have changed.
     func lastChange(ofUser name: [UInt8]) -> UInt64 {
         users[name] == nil ? revision : userRevisions[name] ?? startRevision
     }
@@ -133,9 +134,9 @@ public struct AuthStore: Sendable {
         (users[name]?.roles ?? []).reduce(lastChange(ofUser: name)) { max($0, roleRevisions[$1] ?? startRevision) }
     }
 
-    /// Returns the identity with which to recheck a request that has already passed its check. The result has the
-    /// current auth revision, so that only the user's rights count. If the user has been deleted or has another
-    /// password, the revision stays old.
+    /// Returns `identity` with the current auth revision, to recheck a request that has already passed once. Only the
+    /// user's current rights then count. Returns `identity` unchanged if the user has been deleted or has another
+    /// password.
     package func renewed(_ identity: ClientIdentity) -> ClientIdentity {
         guard identity.revision < revision, users[identity.user] != nil,
             identity.revision >= passwordRevisions[identity.user] ?? 0

@@ -8,16 +8,16 @@ public enum ClientCredentials: Sendable, Equatable {
     case simpleToken(String)
     /// The claims of a signed token, which has been verified.
     case claims(ClientIdentity)
-    /// The claims of a verified token that also names the stored password with which its user logged in. While the user
-    /// has that password, changes of users and roles do not invalidate the token. The case is indirect to keep requests
+    /// The claims of a verified token, with the stored password hash that its user had at login. While the user keeps
+    /// that password, changes of users and roles do not invalidate the token. The case is indirect to keep requests
     /// small.
     indirect case boundClaims(ClientIdentity, password: [UInt8])
     /// A token that is expired, malformed or has an invalid signature.
     case invalidToken
     /// The common name in a client certificate, which has been verified; empty if it has none.
     case certificate(commonName: String)
-    /// The identity for the later steps of a call whose client was identified on arrival. Those steps have the user's
-    /// current rights, until the user is deleted or gets another password.
+    /// A client that was identified when its call arrived. The further requests that the server makes for that call
+    /// have the user's current rights, until the user is deleted or gets another password.
     case authenticated(ClientIdentity)
     /// The credentials of a request that the server itself issues.
     case root
@@ -34,7 +34,8 @@ public enum ClientCredentials: Sendable, Equatable {
 /// The result of identifying a client.
 public enum ClientRecognition: Sendable, Equatable {
     case known(ClientIdentity)
-    /// The token may have been made by the entry at this index, which this member has not applied yet.
+    /// The client's token is unknown so far. The log entry at `index` may create it, but this member has not applied
+    /// that entry yet.
     case later(index: UInt64)
 }
 
@@ -56,8 +57,8 @@ extension AuthStore {
         case .none: return .known(.anonymous)
         case .claims(let identity): return .known(identity)
         case .boundClaims(let identity, let password):
-            // Healthy members can have different hashes of one password, so a mismatch does not refuse the token. The
-            // token's auth revision then decides.
+            // Healthy members can store different hashes of one password. So a token with another hash is not refused
+            // here, but is judged by its auth revision.
             return .known(user(identity.user)?.password == password ? renewed(identity) : identity)
         case .certificate(let name): return .known(ClientIdentity(user: Array(name.utf8), revision: revision))
         case .authenticated(let identity): return .known(renewed(identity))

@@ -1,13 +1,14 @@
 internal import Base
 
-/// Orders a role's permissions by key, and those with equal keys as etcd does.
+/// Sorts a role's permissions by key. Permissions with equal keys end up in the same order as in etcd.
 ///
-/// Their order decides whether a later grant replaces a permission or adds one, so members that differ in it grant
-/// different rights. etcd uses Go's `sort.Sort`, which is not stable above 12 elements. Since Go 1.19 that is
+/// That order decides whether a later grant replaces a permission or adds one, so members with different orders would
+/// grant different rights. etcd uses Go's `sort.Sort`, which is not stable above 12 elements. Since Go 1.19 it is
 /// pattern-defeating quicksort (Peters 2021), and this type makes the same exchanges.
 package struct PermissionOrder {
     private static let longestInsertion: Int = 12
-    /// The run length from which the pivot is a median of nine, and nearly sorted runs are repaired in place.
+    /// The length from which a subarray counts as long. A long subarray takes a median of nine items as its pivot, and
+    /// is repaired in place if it is nearly sorted.
     private static let longRun: Int = 50
 
     private var items: [Permission]

@@ -1,12 +1,12 @@
 internal import Base
 internal import MartletMVCC
 
-/// A user's permitted ranges in a red-black tree with the same shape as etcd's, used to judge reversed ranges as etcd
-/// does.
+/// A user's permitted ranges, in a red-black tree with the same shape as etcd's. It is used only to check reversed
+/// ranges, whose end precedes their start.
 ///
-/// A range whose end precedes its start holds no key, but etcd refuses the transaction around it unless its search of
-/// this tree finds a permission for the start. That search turns back at ranges between the two bounds, so its result
-/// depends on the shape. Every member must come to the same result.
+/// A reversed range holds no key. Yet etcd refuses a transaction with such a range, unless a search of its tree finds a
+/// permission for the start. That search turns back at nodes between the two bounds, so its result depends on the
+/// tree's shape. Every member must come to the same result.
 struct PermissionTree: Sendable {
     private struct Node {
         var range: KeyRange
@@ -29,7 +29,7 @@ struct PermissionTree: Sendable {
         }
     }
 
-    /// Whether the range is reversed, and etcd finds no permission for it.
+    /// Returns whether `range` ends before it starts and etcd's search of this tree would find no permission for it.
     func refuses(_ range: KeyRange) -> Bool {
         let start: [UInt8] = range.start
         guard let end = range.end, precedes(end, start) else { return false }

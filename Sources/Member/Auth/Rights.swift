@@ -6,7 +6,8 @@ struct Rights: Sendable {
     var isRoot = false
     private(set) var reads: KeyRangeSet = KeyRangeSet()
     private(set) var writes: KeyRangeSet = KeyRangeSet()
-    /// The permitted ranges as etcd's trees, which are consulted only for a range whose end precedes its start.
+    /// The permitted ranges again, in trees shaped like etcd's. They are consulted only for a requested range whose end
+    /// precedes its start.
     private var readTree = PermissionTree([])
     private var writeTree = PermissionTree([])
 

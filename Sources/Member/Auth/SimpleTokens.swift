@@ -17,7 +17,7 @@ public struct SimpleTokens: Sendable {
 
     private struct Holder {
         var user: [UInt8]
-        /// The same login's token in the form `previousIndex`.
+        /// The alternative spelling of this token, which ends with the index before that of its login's log entry.
         var twin: String
         /// When the token expires, or nil until the token's first use or the next scan for expired tokens sets a time.
         var expires: Instant?
@@ -30,7 +30,8 @@ public struct SimpleTokens: Sendable {
     private var holders: [String: Holder] = [:]
     /// A map from each token in the form `previousIndex` to its key in `holders`.
     private var twins: [String: String] = [:]
-    /// The token of the last login in the form `ownIndex`, even if that token is no longer valid.
+    /// The token of the most recent login, ending with the index of that login's log entry. It is kept even when it is
+    /// no longer valid.
     private var newest: String?
     private var nextExpiryScan: Instant?
 

@@ -1,12 +1,12 @@
 public import Base
 public import MartletBackend
 
-/// The apply checksums that a member sends to the others.
+/// A member's report to its peers, with checksums of what it wrote when it applied log entries.
 public struct PeerChecksums: Sendable, Equatable {
     /// The log index at which the member copied its data from another member, or zero if it has not done so since its
     /// start.
     public var origin: LogIndex
-    /// Whether the member is in quarantine because its data differ, or has a damaged database file.
+    /// Whether the member has a damaged database file, or has stopped serving clients because its data differ.
     public var isQuarantined: Bool
     /// The member's completed checksums, each for one range of log entries, ordered by index.
     public var intervals: [ApplyChecksum.Interval]
@@ -18,21 +18,22 @@ public struct PeerChecksums: Sendable, Equatable {
     }
 }
 
-/// Compares the apply checksums of the other members with this member's own, to detect state divergence. A member that
-/// sends no checksums, because it does not run Martlet or has not completed one, is never compared. See
+/// Detects state divergence by comparing the members' checksums of what they wrote when they applied log entries. A
+/// peer that sends no checksums is never compared: it runs etcd, or has not completed a checksum yet. See
 /// docs/internals/member.md.
 package struct ChecksumComparator: Sendable {
     /// The last checksums received from each member, ordered by member.
     private var latest: [(member: MemberID, report: PeerChecksums)] = []
     /// The log index at which this member copied its data from another member, or zero. See `PeerChecksums.origin`.
     private(set) var origin = LogIndex.zero
-    /// The last entry up to which each member was found to agree, ordered by member.
+    /// For each peer, the last log index up to which its checksums matched this member's. Ordered by member.
     package private(set) var agreed: [(member: MemberID, through: LogIndex)] = []
     /// The number of times that this member's checksums were compared with a peer's.
     package private(set) var comparisons: UInt64 = 0
-    /// The index of the newest checksum, and the quarantine state, that this member last sent to the others.
+    /// What this member last reported to its peers: the log index of its newest checksum, and whether it was
+    /// quarantined.
     private var lastSent: (interval: LogIndex?, isQuarantined: Bool) = (nil, false)
-    /// Whether the others must still be notified that this member's state was replaced.
+    /// Whether the peers must still be told that this member's data were replaced with another member's.
     private var hasStartedOver = false
     private var hasUncomparedReports = false
 
@@ -63,8 +64,8 @@ package struct ChecksumComparator: Sendable {
         assert(latest.allSatisfy { $0.member != member || $0.report.intervals.isEmpty }, "\(member) is not forgotten")
     }
 
-    /// Forgets all agreement with other members, because this member's state was replaced by a copy as of index
-    /// `origin`.
+    /// Forgets how far the peers' checksums have matched this member's. Call this when the member's data have been
+    /// replaced with another member's data as of log index `origin`.
     mutating func startOver(from origin: LogIndex) {
         agreed = []
         self.origin = origin
@@ -121,12 +122,11 @@ package struct ChecksumComparator: Sendable {
         }
     }
 
-    /// Holds a vote on the checksum that ends at `index`. Returns a majority of all members that agree, and the members
-    /// known to have another checksum, both ordered by ID. Returns nil if there is no such majority yet.
+    /// Finds a majority of all members that agree on the checksum that ends at log index `index`. Returns that majority
+    /// and the members known to have another checksum, both ordered by ID, or nil if there is no majority yet.
     ///
-    /// The members of the majority are not in quarantine, and agree in all their checksums. Each checksum is
-    /// independent of the others, so if the vote looked at only one, each member could be outvoted in turn until none
-    /// serves.
+    /// The members of the majority must agree in all their checksums, and none may be quarantined. If only one checksum
+    /// counted, each member could be outvoted on a different one, until none serves clients.
     /// - Parameter memberCount: the number of members, this one included.
     func vote(
         at index: LogIndex, own: PeerChecksums, localID: MemberID, memberCount: Int

@@ -8,8 +8,8 @@ struct ComparisonSchedule: Sendable {
     struct Round: Sendable {
         enum Kind: Sendable {
             case periodic
-            /// The leader compares the hashes that a compaction recorded. If the result is inconclusive, it tries the
-            /// `older` compactions, newest first.
+            /// The leader compares the hashes that the members computed during one compaction. If the result is
+            /// inconclusive, it tries the `older` compactions, newest first.
             case compaction(older: [KeyValueHash])
             /// This member compares itself with the others.
             case own
@@ -24,7 +24,8 @@ struct ComparisonSchedule: Sendable {
             case answered
             /// A read index with this ID confirms whether this member still leads.
             case confirming(UInt64)
-            /// Leadership was confirmed at this index. The round waits until this member has applied the index.
+            /// Leadership was confirmed at this log index. The comparison waits until this member has applied that
+            /// index.
             case applying(LogIndex)
             /// This member is hashing its own store a second time.
             case hashingAgain
@@ -42,10 +43,11 @@ struct ComparisonSchedule: Sendable {
         var applied: LogIndex
     }
 
-    /// How often a member in quarantine checks whether its data still differ. It checks less often if hashing takes
-    /// longer than this.
+    /// How often a member that has stopped serving because its data differ compares them with its peers' again. It
+    /// compares less often if hashing takes longer than this.
     static let quarantineInterval: Duration = .seconds(10)
-    /// How many times a member that may differ queries its peers. It retries because the peers may be lagging.
+    /// How many times a member asks for its peers' hashes when it suspects its own data. It retries because the peers
+    /// may be lagging.
     static let attempts = 4
     static let attemptInterval: Duration = .milliseconds(500)
 
@@ -57,13 +59,13 @@ struct ComparisonSchedule: Sendable {
     /// When this member compares itself with the others; nil while there is no reason to.
     var nextOwn: Instant?
     var attemptsLeft = 0
-    /// The numbers of the peers' requests that wait for the result of this member's self-check.
+    /// The numbers of the unanswered requests in which peers have asked this member to check its own data.
     var awaitingResult: [UInt64] = []
-    /// Members that this one has asked to compare themselves, and that have not answered yet.
+    /// The peers that this member has asked to check their own data, and that have not answered yet.
     var reported: [MemberID] = []
     /// The revision of the last compaction for which all members had the same hash.
     var checkedCompaction: Int64 = .min
-    /// Whether the CORRUPT alarm that is now raised has already triggered a self-check.
+    /// Whether the current CORRUPT alarm has already made this member compare its data with its peers'.
     var hasSeenAlarm = false
 
     init(_ configuration: IntegrityConfiguration, now: Instant) {

@@ -131,7 +131,8 @@ package enum CorruptionCheck {
     package enum CompactionVerdict: Sendable, Equatable {
         /// All members have the same hash.
         case agreed
-        /// All comparable members have the same hash; an older compaction may give a complete result.
+        /// Some members could not be compared, and the rest have the same hash. An older compaction may allow all
+        /// members to be compared.
         case inconclusive
         /// The hashes differ. If no quorum agrees on one hash, there is a single finding with member `.none`.
         case differ([Finding])
@@ -162,12 +163,12 @@ package enum CorruptionCheck {
         case unknown
     }
 
-    /// Performs a member's check of itself, after another member has reported that it differs. One report is not
-    /// enough: a quorum of the others must agree on different data.
+    /// Decides whether this member's own data are wrong, after a peer has reported that they differ. One report is not
+    /// enough: a quorum of the other members must agree on different data.
     ///
-    /// Members in quarantine, this one included, count towards confirming its data only if no healthy member has a
-    /// different hash. So two members with the same wrong data do not outvote the third, and a cluster whose members
-    /// are all in quarantine can serve again.
+    /// A quarantined member (one that has stopped serving because of its data) counts towards confirming the data only
+    /// if no healthy member has a different hash. This holds for the local member too. So two members with the same
+    /// wrong data do not outvote the third, and a cluster whose members are all quarantined can serve again.
     package static func own(
         _ own: LocalHash, _ answers: [PeerHash], members: Int, isQuarantined: Bool = false
     ) -> OwnVerdict {
@@ -183,7 +184,7 @@ package enum CorruptionCheck {
         {
             return .divergent(finding.reason, healthy: databaseSources(answers, among: vote.majority))
         }
-        // This member is also proven wrong if a quorum has applied at least as many entries but has a lower revision.
+        // This member's data are wrong if a quorum has applied at least as many entries but has a lower revision.
         let behind = answers.filter { answer in
             guard let state = answer.state, !state.isQuarantined else { return false }
             return state.applied >= own.applied && state.revision < own.revision
@@ -194,7 +195,7 @@ package enum CorruptionCheck {
             healthy: databaseSources(behind, among: behind.map(\.member)))
     }
 
-    /// The members that can provide their database: those that run Martlet and are not in quarantine.
+    /// Returns those of `members` from which a database can be fetched: they run Martlet and are not quarantined.
     private static func databaseSources(_ answers: [PeerHash], among members: [MemberID]) -> [MemberID] {
         answers.filter { $0.state?.isQuarantined == false && members.contains($0.member) }.map(\.member)
     }

@@ -1,18 +1,20 @@
 package import Base
 package import MartletBackend
 
-// Compares this member's apply checksums with those of its peers. See docs/internals/member.md.
+// Compares the members' checksums of what they wrote when they applied log entries. See docs/internals/member.md.
 extension DataIntegrity {
-    /// Whether ``compareChecksums(_:_:)`` has anything to do. O(1): called in each iteration.
+    /// Whether ``compareChecksums(_:_:)`` has anything to do. Takes O(1), because the member's main loop calls it every
+    /// time.
     package func needsComparison(of own: [ApplyChecksum.Interval], isQuarantined: Bool) -> Bool {
         checksums.needsUpdate(own, isQuarantined: isQuarantined || damage != nil)
     }
 
-    /// Sends new checksums to the peers, and compares when either side has new ones.
+    /// Sends this member's new checksums of applied entries to its peers. Compares them with a peer's checksums
+    /// whenever either side has new ones.
     /// - Parameter own: this member's completed checksums, ordered by index.
     package mutating func compareChecksums(_ own: [ApplyChecksum.Interval], _ step: inout IntegrityStep) {
-        // A member with a damaged file reports itself as quarantined even while it serves, so that its peers do not
-        // rely on it.
+        // A member with a damaged database file tells its peers that it is out of service even while it serves, so that
+        // they do not rely on it.
         let isQuarantined = step.quarantine != nil || damage != nil
         let update = checksums.update(own, isQuarantined: isQuarantined)
         let report = PeerChecksums(origin: checksums.origin, isQuarantined: isQuarantined, intervals: own)
@@ -48,8 +50,8 @@ extension DataIntegrity {
         }
     }
 
-    /// Records that a peer's state differs from this member's, and starts a self-check. Further findings about the same
-    /// peer are ignored until the first is settled.
+    /// Records that a peer's state differs from this member's, and schedules a check of this member's own data. Further
+    /// findings about that peer are ignored until `settleDivergence` clears the first.
     package mutating func noteDivergence(_ found: Divergence, _ step: inout IntegrityStep) {
         assert(found.member != step.localID, "a member cannot differ from itself")
         guard records.insert(found) else { return }
@@ -58,9 +60,10 @@ extension DataIntegrity {
         scheduleSelfCheck(step)
     }
 
-    /// Clears the divergence from a peer whose state has been replaced, or that has left the cluster.
+    /// Forgets that a peer's state differed from this member's. Call this when the peer's data have been replaced, or
+    /// when it has left the cluster.
     package mutating func settleDivergence(with member: MemberID, _ step: inout IntegrityStep) {
-        // The checksums received from that peer describe its former state.
+        // Discard the checksums received from `member`, because they describe data that it no longer has.
         checksums.forget(member)
         suspects.removeAll { $0 == member }
         guard records.remove(member) else { return }

@@ -5,7 +5,7 @@ package import Platform
 // Schedules and runs the comparisons of the members' hashes. The checks are the same as etcd's. Their consequences are
 // in docs/operating/degraded-members.md.
 extension DataIntegrity {
-    /// Whether ``update(_:)`` has anything to do. O(1): called in each iteration.
+    /// Whether ``update(_:)`` has anything to do. Takes O(1), because the member's main loop calls it every time.
     package func needsUpdate(at now: Instant, isQuarantined: Bool, isAlarmRaised: Bool) -> Bool {
         if isQuarantined || isAlarmRaised || schedule.hasSeenAlarm || hasResynchronised || schedule.round != nil {
             return true
@@ -14,7 +14,8 @@ extension DataIntegrity {
         return isDue(schedule.nextOwn) || isDue(schedule.nextPeriodic) || isDue(schedule.nextCompaction)
     }
 
-    /// Starts a comparison that is due, or advances the one in flight, which ends if its responses have timed out.
+    /// Starts a comparison of the members' hashes if one is due, or advances the running one. A comparison ends if the
+    /// peers' responses time out.
     package mutating func update(_ step: inout IntegrityStep) {
         checkAlarms(step)
         clearOwnAlarm(&step)
@@ -55,7 +56,8 @@ extension DataIntegrity {
         schedule.hasSeenAlarm = step.isAlarmRaised
     }
 
-    /// Clears the alarm of this member once it has been resynchronised and confirmed.
+    /// Clears this member's CORRUPT alarm once it has installed a peer's database and its peers have confirmed the
+    /// data.
     private mutating func clearOwnAlarm(_ step: inout IntegrityStep) {
         guard hasResynchronised, step.quarantine == nil else { return }
         hasResynchronised = false
@@ -79,7 +81,7 @@ extension DataIntegrity {
         step.decide(.hashStore)
     }
 
-    /// Continues the comparison in flight with the hash of this member's store.
+    /// Takes the newly computed hash of this member's store, and continues the running comparison with the peers.
     /// - Parameter hash: nil if hashing failed, or if the store was replaced meanwhile.
     package mutating func hashed(_ hash: KeyValueHash?, _ step: inout IntegrityStep) {
         guard let hash else { return endRound(&step) }
@@ -95,8 +97,8 @@ extension DataIntegrity {
         guard let own = round.own else { preconditionFailure("comparison \(round.number) has no own hash") }
         schedule.round = round
         schedule.round?.stage = .asking
-        // The round's deadline is later than the timeout of its requests, so that one silent peer does not void the
-        // answers of the others.
+        // The comparison's deadline is later than the timeout of its hash requests, so that one silent peer does not
+        // void the answers of the other peers.
         schedule.round?.deadline = step.requestDeadline + step.reading * 2
         step.decide(.send(.askHashes(number: round.number, revision: own.hash.revision, reading: step.reading)))
     }

@@ -17,8 +17,8 @@ extension DataIntegrity {
         step.decide(.recordDamage(false))
     }
 
-    /// Keeps a member with a damaged file in quarantine only while another member can serve its clients. Otherwise it
-    /// serves them itself, because most of the data are better than none.
+    /// Decides whether a member with a damaged database file serves clients. It stops serving only while a healthy
+    /// voter can serve instead, because most of the data are better than none.
     /// - Parameter voters: the other voters that are reachable.
     package mutating func considerDamage(among voters: [MemberID], _ step: inout IntegrityStep) {
         let healthy: [MemberID] = voters.filter { !checksums.quarantined.contains($0) }
@@ -32,15 +32,15 @@ extension DataIntegrity {
             abandonResync(&step)
             step.decide(.log(.quarantineForDamageEnds))
         case (_?, _?):
-            // A member with a damaged file cannot hash its rows to learn which peers are right, so it takes the
-            // reachable voters that are not in quarantine.
+            // A member with a damaged file cannot hash its rows to learn which peers have correct data. So it trusts
+            // every reachable voter that is not quarantined.
             step.quarantine?.healthy = healthy
         default: break
         }
     }
 
-    /// Puts this member in quarantine because a damaged page made it skip an entry that the other members have applied.
-    /// The only member of a cluster keeps serving.
+    /// Stops this member from serving clients, because a damaged database page made it skip an entry that the other
+    /// members have applied. A member that is alone in its cluster keeps serving.
     package func entrySkipped(_ index: LogIndex, _ step: inout IntegrityStep) {
         guard step.memberCount > 1 else { return }
         enterQuarantine("entry \(index) depends on a damaged page of its database", .rows, healthy: nil, &step)

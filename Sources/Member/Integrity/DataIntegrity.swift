@@ -7,12 +7,12 @@ package struct IntegrityConfiguration: Sendable {
     package var comparisonInterval: Duration?
     /// How often the leader compares the hashes that the members' compactions recorded; nil for never.
     package var compactionInterval: Duration?
-    /// Whether a member enters quarantine as soon as a majority has different apply checksums. If false, it compares
-    /// the hash of its rows with its peers' instead.
+    /// Whether a member stops serving clients as soon as a majority has other checksums of the applied entries. If
+    /// false, it first compares the hash of its rows with its peers' hashes.
     package var quarantinesByChecksums: Bool
     /// Whether a member whose data are proven to differ copies another member's database.
     package var resynchronises: Bool
-    /// How long a member in quarantine waits before it hands over leadership again.
+    /// The pause between attempts to transfer leadership, for a leader that has stopped serving because of its data.
     package var transferInterval: Duration
 
     package init(
@@ -30,29 +30,32 @@ package struct IntegrityConfiguration: Sendable {
 }
 
 /// Detects whether a member's data differ from those of its peers, and decides what to do about it. It is a pure state
-/// machine with one method for each event. It compares hashes of the rows (`DataIntegrity+Comparisons.swift`) and apply
-/// checksums (`DataIntegrity+Checksums.swift`), puts a member that differs into quarantine (`Quarantine.swift`) and
-/// replaces that member's database (`Resync.swift`).
+/// machine with one method for each event.
 ///
-/// Invariants, checked after each event: (1) the comparison in flight has the newest number, and has this member's own
-/// hash once it has asked the peers; (2) there are 0 to 4 attempts left; (3) divergences and suspects are ordered by
-/// member, without duplicates; (4) only a member in quarantine fetches a database.
+/// It compares hashes of the stored rows (`DataIntegrity+Comparisons.swift`), and checksums of what applying the log
+/// wrote (`DataIntegrity+Checksums.swift`). A member that differs is *quarantined*: it serves no clients
+/// (`Quarantine.swift`). Its database can then be replaced with a peer's (`Resync.swift`).
+///
+/// Invariants, checked after each event: (1) a running comparison has the newest number, and has this member's own hash
+/// once it has asked the peers; (2) the member has 0 to 4 attempts left to check itself; (3) `divergences` and
+/// `suspects` are ordered by member, without duplicates; (4) only a quarantined member fetches a database.
 package struct DataIntegrity: Sendable {
     let configuration: IntegrityConfiguration
     var schedule: ComparisonSchedule
     package internal(set) var resync: Resync
     /// Whether this member has installed another member's database, and its peers have not yet confirmed the data.
     var hasResynchronised = false
-    /// When a member in quarantine may hand over leadership again.
+    /// When this member may next try to transfer leadership, if it leads while its data are wrong or damaged.
     var nextTransfer: Instant
-    /// The members to which this member, while in quarantine, has tried to transfer leadership since it became the
-    /// leader.
+    /// The members to which this leader has already tried to transfer leadership because its own data are wrong or
+    /// damaged.
     var triedSuccessors: [MemberID] = []
     package internal(set) var checksums = ChecksumComparator()
     var records = DivergenceRecords()
     /// What is wrong with the database file; nil if nothing has been found (`DataIntegrity+Damage.swift`).
     package internal(set) var damage: String?
-    /// The members whose apply checksums a majority contradicts, ordered by ID. Each has been logged.
+    /// The members whose checksums of applied entries differ from a majority's, ordered by ID. A message has been
+    /// logged for each.
     package internal(set) var suspects: [MemberID] = []
     /// The number of divergences found since the start of the process.
     package internal(set) var divergencesFound: UInt64 = 0
@@ -68,7 +71,8 @@ package struct DataIntegrity: Sendable {
     /// The peers whose state differs from this member's, ordered by ID.
     package var divergences: [Divergence] { records.all }
 
-    /// Discards all findings about the former store, after another member's store as of index `origin` has replaced it.
+    /// Discards all findings about this member's data, after they were replaced with another member's data as of log
+    /// index `origin`.
     package mutating func storeReplaced(origin: LogIndex, _ step: inout IntegrityStep) {
         for divergence in records.all { settleDivergence(with: divergence.member, &step) }
         checksums.startOver(from: origin)
@@ -78,7 +82,7 @@ package struct DataIntegrity: Sendable {
     }
 
     /// Asserts the invariants of this type.
-    /// - Parameter step: the step of the event that has just been handled.
+    /// - Parameter step: the input and output of the event that has just been handled.
     package func checkInvariants(_ step: IntegrityStep) {
         if let round = schedule.round {
             assert(round.number == schedule.lastNumber, "comparison \(round.number) is not the last one")

@@ -27,9 +27,9 @@ public struct Divergence: Sendable, Equatable {
     public var index: LogIndex { local.index }
 }
 
-/// The members whose state diverged from this one's since its start, or since a leader last replaced its state. A
-/// record stays until the members' data are made equal, because agreement in later checksums proves nothing about older
-/// data.
+/// The peers whose state has diverged from this member's, since this member started or last installed a leader's
+/// snapshot. A peer stays listed until the data are made equal, because matching later checksums prove nothing about
+/// older data.
 struct DivergenceRecords: Sendable, Equatable {
     /// The divergences, at most one for each member, ordered by member.
     private(set) var all: [Divergence] = []

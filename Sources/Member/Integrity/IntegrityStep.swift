@@ -2,14 +2,14 @@ package import Base
 package import MartletMVCC
 package import Platform
 
-/// The input and output of one event of `DataIntegrity`. The caller fills in the facts about the member, passes the
-/// step to the event's method, and then carries out `decisions`.
+/// The input and output of one event of the `DataIntegrity` state machine. The caller fills in the member's current
+/// state, passes this value to the event's method, and then carries out `decisions`.
 package struct IntegrityStep: Sendable {
     package let localID: MemberID
     package let now: Instant
     /// The deadline of a request that is sent to a peer now.
     package var requestDeadline: Instant
-    /// How much longer a peer may take if it has to read its whole store.
+    /// The time that is added to a request's timeout if the peer has to read its whole store to answer.
     package var reading: Duration = .zero
     package var isLeader = false
     package var hasLeader = false
@@ -17,7 +17,8 @@ package struct IntegrityStep: Sendable {
     package var memberCount = 0
     /// The index of the last entry that the store has applied.
     package var storeIndex = LogIndex.zero
-    /// The last entry that raft knows to be applied. It follows `storeIndex` in batches.
+    /// The index of the last entry that raft knows to be applied. It can lag behind the store, because raft is told in
+    /// batches.
     package var applied = LogIndex.zero
     /// The hashes that the last compactions recorded, ascending by revision.
     package var compactionHashes: [KeyValueHash] = []
@@ -48,21 +49,21 @@ package enum IntegrityDecision: Sendable, Equatable {
     /// Request a read index to confirm that this member leads, and pass its ID to `DataIntegrity.confirmLeadership`.
     case confirmLeadership
     case send(CorruptionWork)
-    /// Send this member's apply checksums to all others.
+    /// Send this member's checksums of applied entries to all its peers.
     case sendChecksums(PeerChecksums)
-    /// Write the quarantine mark into the store, so that the quarantine survives a restart.
+    /// Record in the store that this member must not serve clients, so that this survives a restart.
     case storeQuarantine(Quarantine)
     case removeQuarantineMark
     /// Create or remove the file which says that the database is damaged.
     case recordDamage(Bool)
-    /// Refuse the clients that wait for something that depends on the data.
+    /// Fail the waiting client requests whose results depend on this member's data.
     case refuseClients
     case transferLeadership(to: MemberID)
     /// Raise the CORRUPT alarm of a member, unless it is already raised.
     case raiseAlarm(of: MemberID)
     /// Clear the CORRUPT alarm of this member, if it is raised.
     case clearAlarm
-    /// Replace this member's database with the fetched one, and report the result to `DataIntegrity`.
+    /// Replace this member's database with one fetched from a peer, and report the result to `DataIntegrity`.
     case replaceDatabase(FetchedDatabase)
     /// Remove the file of a fetched database.
     case removeDatabase(path: String)
@@ -73,7 +74,7 @@ package enum IntegrityDecision: Sendable, Equatable {
 package enum IntegrityNotice: Sendable, Equatable {
     case diverged(Divergence)
     case settled(MemberID)
-    /// A majority contradicts the named member's apply checksum for the range of entries that ends at `index`.
+    /// A member's checksum differs from a majority's, for the range of applied entries that ends at `index`.
     case suspected(MemberID, index: LogIndex)
     case quarantineBegins(reason: String)
     case quarantineContinues(reason: String)
@@ -92,10 +93,10 @@ package enum IntegrityNotice: Sendable, Equatable {
         case peersCompared(Int)
         /// All members have the same hash of the compaction at this revision.
         case compactionCompared(revision: Int64)
-        /// No recorded compaction could be compared completely.
+        /// There is no recent compaction for which the hashes of all members could be compared.
         case noCommonCompaction
         case differs(CorruptionCheck.Finding)
-        /// A peer that was asked to check itself has entered quarantine.
+        /// A peer that was asked to check its own data has found them wrong, and has stopped serving clients.
         case peerQuarantined(MemberID)
         case peerConfirmed(MemberID)
     }

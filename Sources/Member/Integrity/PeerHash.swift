@@ -56,7 +56,7 @@ public struct PeerHash: Sendable, Equatable {
         if case .hash(let hash) = answer { hash } else { nil }
     }
 
-    /// Whether the member is in quarantine. Its data are then known to be wrong, so they prove nothing against another
-    /// member.
+    /// Whether the responding member has stopped serving because its data are wrong. Its hash then proves nothing
+    /// against another member.
     var isQuarantined: Bool { state?.isQuarantined ?? false }
 }

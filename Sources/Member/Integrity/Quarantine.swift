@@ -1,18 +1,18 @@
 package import Base
 internal import Platform
 
-/// Why a member serves no clients: its data differ from those of a quorum, or its file is damaged. The mark of a
-/// difference is stored in the differing database, so it disappears when that database is replaced.
+/// Why a member serves no clients: its data differ from those of a quorum, or its database file is damaged. A
+/// difference is recorded in the member's own database, so the record disappears when that database is replaced.
 package struct Quarantine: Sendable, Equatable {
-    /// The evidence that put the member in quarantine, which determines when the quarantine ends.
+    /// The evidence that made the member stop serving clients. It determines when the member may serve again.
     package enum Evidence: String, Sendable {
         /// The rows of bucket `key` differ. The quarantine ends as soon as a quorum has the same rows.
         case rows
-        /// The apply checksums differ. The cause may lie outside bucket `key`, so the quarantine ends only when the
-        /// data are replaced.
+        /// The checksums of applied entries differ. The cause may lie outside bucket `key`, so the member serves again
+        /// only after its data have been replaced.
         case effects = "checksums"
-        /// A page is damaged. The quarantine lasts while a healthy peer can serve instead, and is not marked in the
-        /// database.
+        /// A page of the database file is damaged. The member refuses clients only while a healthy peer can serve
+        /// instead. This state is not recorded in the database.
         case damage
     }
 
@@ -27,27 +27,28 @@ package struct Quarantine: Sendable, Equatable {
         self.healthy = healthy
     }
 
-    /// Decodes a quarantine mark from the backend. Unknown evidence counts as `rows`. So does the text `effects`, which
-    /// version 1 of the checksums wrote, because that version covered data that may differ between healthy members.
+    /// Decodes the stored form `evidence:reason`. Unknown evidence counts as `rows`. That includes `effects`, which
+    /// version 1 of the checksums wrote: that version covered data that may differ between healthy members.
     package init(mark: [UInt8]) {
         let parts = mark.split(separator: UInt8(ascii: ":"), maxSplits: 1, omittingEmptySubsequences: false)
             .map { String(decoding: $0, as: UTF8.self) }
         self.init(reason: parts.last ?? "", evidence: Evidence(rawValue: parts[0]) ?? .rows)
     }
 
-    /// The quarantine as it is stored in the backend: the evidence, a colon and the reason.
+    /// The form of this value that is stored in the backend: the evidence, a colon and the reason.
     package var mark: [UInt8] { Array("\(evidence.rawValue):\(reason)".utf8) }
 }
 
 // Starts and ends the quarantine of a member whose data differ. See docs/operating/degraded-members.md.
 extension DataIntegrity {
-    /// Resumes the quarantine whose mark was found in the store, at the start or after the store has been replaced.
+    /// Keeps the member from serving clients because its store records a quarantine. Call this at the start, and after
+    /// the store has been replaced.
     package func restoreQuarantine(_ stored: Quarantine, _ step: inout IntegrityStep) {
         assert(step.quarantine == nil, "a store was read while its member was in quarantine already")
         var quarantine = stored
         if quarantine.evidence == .effects, !configuration.quarantinesByChecksums {
-            // Checksums do not justify a quarantine under this configuration, so it ends once a quorum has the same
-            // rows.
+            // The configuration does not let differing checksums alone keep a member from serving. So let it serve
+            // again once a quorum has the same rows.
             quarantine.evidence = .rows
             step.decide(.storeQuarantine(quarantine))
         }
@@ -77,8 +78,8 @@ extension DataIntegrity {
         step.decide(.refuseClients)
     }
 
-    /// Handles the finding that a quorum has the same rows as this member. This ends a quarantine whose evidence was
-    /// the rows.
+    /// Handles the finding that a quorum has the same rows as this member. The member serves clients again if differing
+    /// rows were the reason why it stopped.
     /// - Parameter healthy: the members of that quorum that can provide their database.
     mutating func rowsConfirmed(healthy: [MemberID], _ step: inout IntegrityStep) {
         guard let quarantine = step.quarantine else { return }
@@ -92,11 +93,11 @@ extension DataIntegrity {
         step.decide(.log(.quarantineEnds))
     }
 
-    /// Transfers leadership away from a member in quarantine, which would otherwise send its wrong data to members that
-    /// need a snapshot.
+    /// Transfers leadership away from this member if it is quarantined, that is, its data are wrong or damaged. As the
+    /// leader it would send those data to members that need a snapshot.
     ///
-    /// A leader accepts no writes during a transfer. So it skips voters in quarantine, which would hand leadership
-    /// back, and tries the next voter after a failed transfer.
+    /// A leader accepts no writes during a transfer, so useless transfers are avoided. Quarantined voters are skipped,
+    /// because they would hand leadership back. After a failed transfer the next voter is tried.
     /// - Parameter voters: the other voters that are reachable, the best first.
     package mutating func transferLeadership(among voters: [MemberID], _ step: inout IntegrityStep) {
         assert(!voters.contains(step.localID), "leadership would return to the member that gives it up")

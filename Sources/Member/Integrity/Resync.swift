@@ -6,7 +6,8 @@ package struct FetchedDatabase: Sendable, Equatable {
     package var path: String
     /// The index after which this member's log begins. A database older than this cannot be brought up to date.
     package var oldest: LogIndex
-    /// The last index that this member has applied. A newer database must wait until its entries are in the log.
+    /// The last index that this member has applied. A fetched database that is ahead of it must wait until the member's
+    /// log has caught up.
     package var newest: LogIndex
 
     package init(path: String, oldest: LogIndex, newest: LogIndex) {
@@ -17,7 +18,7 @@ package struct FetchedDatabase: Sendable, Equatable {
     }
 }
 
-/// The state of the resynchronisation of a member in quarantine.
+/// The progress of replacing a member's wrong or damaged database with one fetched from a peer.
 package enum Resync: Sendable, Equatable {
     case idle(until: Instant)
     case fetching
@@ -26,7 +27,8 @@ package enum Resync: Sendable, Equatable {
     /// The backend thread is replacing the member's database with the fetched one.
     case replacing(path: String)
 
-    /// Whether the log and the file have to stay as they are for the database that is being fetched.
+    /// Whether this member's log and backend file must stay as they are, because a peer's database is being fetched or
+    /// installed.
     package var holdsLog: Bool {
         if case .idle = self { false } else { true }
     }
@@ -37,7 +39,7 @@ package enum Resync: Sendable, Equatable {
     }
 }
 
-/// The other activities that use the log and the backend file. A resynchronisation must wait for them.
+/// The member's ongoing work on its log and backend file. Replacing its database with a peer's must wait for that work.
 package struct FileUse: Sendable {
     package var isReceivingSnapshot: Bool
     package var isTakingSnapshot: Bool
@@ -55,20 +57,20 @@ package struct FileUse: Sendable {
     }
 }
 
-// A member whose data are proven to differ fetches the database of a member with the right data, and brings it up to
-// date from its own log. Raft is not involved: docs/internals/member.md.
+// Repairs a member whose data are proven to differ. The member fetches a healthy peer's database, and applies the newer
+// entries from its own log to it. Raft is not involved. See docs/internals/member.md.
 extension DataIntegrity {
     /// The pause between two attempts to resynchronise.
     private static let resyncInterval: Duration = .seconds(10)
 
-    /// Advances the resynchronisation of a member in quarantine by one step.
+    /// Takes the next step towards replacing this member's wrong or damaged database with a peer's.
     package mutating func resynchronise(_ files: FileUse, _ step: inout IntegrityStep) {
         guard configuration.resynchronises, let quarantine = step.quarantine else { return }
         switch resync {
         case .idle(let until):
             guard step.now >= until, !files.isReceivingSnapshot, !files.isTakingSnapshot, step.hasLeader else { return }
             resync = .idle(until: step.now + Self.resyncInterval)
-            // After a restart it is not known which members are right.
+            // If it is unknown which peers have correct data, as after a restart, compare hashes with them first.
             guard let healthy = quarantine.healthy else { return scheduleSelfCheck(step) }
             guard !healthy.isEmpty else {
                 return giveUpResync("none of the members that are right can give its database", &step)
@@ -97,8 +99,8 @@ extension DataIntegrity {
         }
     }
 
-    /// Cancels the resynchronisation. A database that has been fetched is removed now, and one that is still being
-    /// fetched is removed when it arrives. A replacement that has begun cannot be stopped.
+    /// Gives up replacing this member's database with a peer's. A completed download is removed now, and a running one
+    /// when it ends. An installation that has begun cannot be stopped.
     package mutating func abandonResync(_ step: inout IntegrityStep) {
         assert(step.quarantine == nil, "a member in quarantine still needs another one's database")
         switch resync {
@@ -125,23 +127,25 @@ extension DataIntegrity {
     package mutating func databaseIsEarly(_ index: LogIndex, _ step: inout IntegrityStep) {
         guard case .replacing(let path) = resync else { preconditionFailure("no database is being replaced") }
         resync = .fetched(path: path, waitsFor: index)
-        // Quarantine may have ended meanwhile.
+        // The member may have resumed serving meanwhile. It then no longer needs the fetched database.
         if step.quarantine == nil { abandonResync(&step) }
     }
 
-    /// Ends this attempt, because the fetched database cannot be used. The member's own database is unchanged.
+    /// Handles a database from a peer that cannot be used, and schedules another attempt. The member's own database is
+    /// unchanged.
     package mutating func databaseRefused(_ reason: String, _ step: inout IntegrityStep) {
         precondition(resync.isReplacingDatabase, "no database is being replaced")
         giveUpResync(reason, &step)
     }
 
-    /// Records that the fetched database has been brought up to date from the log. The quarantine ends when the peers
-    /// confirm the data.
+    /// Records that a peer's database has been installed and brought up to date from the log. The member serves clients
+    /// again once its peers confirm the data.
     package mutating func resynchronised(_ step: inout IntegrityStep) {
         assert(!resync.holdsLog, "the fetched database is not in use yet")
         step.quarantine?.evidence = .rows
         if let quarantine = step.quarantine { step.decide(.storeQuarantine(quarantine)) }
-        // If the peers do not confirm this copy, the member must find out again who is right before it fetches another.
+        // Forget which peers have correct data. If the installed database is not confirmed, the member must find that
+        // out again before it fetches another.
         step.quarantine?.healthy = nil
         hasResynchronised = true
         scheduleSelfCheck(step)

@@ -2,8 +2,9 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// The leases that a new leader has not yet added to its `LeaseClock`. Sorting millions of leases takes seconds, so the
-/// leader calls `step` repeatedly to take them in order of expiry. A lease that a client names is taken out of order.
+/// The existing leases whose timers a new leader has not started yet. Sorting millions of leases takes seconds, so the
+/// leader calls `step` repeatedly to get them in order of expiry. A lease that a client asks about is taken out of
+/// order.
 struct InheritedLeases: Sendable {
     private struct End: Comparable {
         let time: Instant
@@ -15,7 +16,7 @@ struct InheritedLeases: Sendable {
     private let leases: [LeaseID: LeaseRecord]
     private var unsorted: Dictionary<LeaseID, LeaseRecord>.Index
     private var sorted: MinHeap<End> = MinHeap()
-    /// The leases that were taken out of order or revoked, and that `step` must skip.
+    /// The leases that `step` must skip, because they were revoked or their timers were started out of order.
     private var taken: Set<LeaseID> = []
     /// The earliest expiry time that the next lease may get. It spreads out the expiry of many leases, so that they are
     /// not all revoked at once.
@@ -28,13 +29,14 @@ struct InheritedLeases: Sendable {
 
     var isEmpty: Bool { unsorted == leases.endIndex && sorted.isEmpty }
 
-    /// Returns a lease unless it was removed. The caller must ensure that `step` has not returned this lease already.
+    /// Returns the lease with this ID, or nil if it is unknown or was removed. Do not ask for a lease that `step` has
+    /// already returned.
     subscript(id: LeaseID) -> LeaseRecord? { taken.contains(id) ? nil : leases[id] }
 
     mutating func remove(_ id: LeaseID) { taken.insert(id) }
 
     /// Sorts one more lease and returns nil. Once all are sorted, returns the next lease with its expiry time.
-    /// - Parameter end: returns the expiry time that a lease would have without spreading.
+    /// - Parameter end: returns the expiry time that a lease would have if expiry times were not spread out.
     mutating func step(end: (LeaseRecord) -> Instant) -> (lease: LeaseRecord, end: Instant)? {
         guard unsorted == leases.endIndex else {
             sorted.insert(End(time: end(leases[unsorted].value), lease: leases[unsorted].key))

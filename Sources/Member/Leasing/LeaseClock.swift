@@ -3,10 +3,10 @@ internal import MartletMVCC
 internal import Platform
 
 /// The leader's timers for all leases: when each lease expires, and when its next lease checkpoint is due. `Lessor`
-/// owns one while it is primary.
+/// owns one while its member leads.
 ///
-/// Invariants: (1) a slot is in use exactly if `slotOfLease` refers to it; (2) it is then in one of `ends` and
-/// `revocations`.
+/// Each lease with a timer occupies a *slot*, an element of `slots`. Invariants: (1) a slot is in use exactly if
+/// `slotOfLease` refers to it; (2) it is then in one of `ends` and `revocations`.
 struct LeaseClock: Sendable {
     private struct Slot: Sendable {
         var id: LeaseID
@@ -17,7 +17,7 @@ struct LeaseClock: Sendable {
         var end: Instant
         /// The number of lease checkpoints for this lease that are in the leader's log but not yet applied.
         var pendingCheckpoints: Int32 = 0
-        /// Whether the lease is older than this leadership, so that the former leader knows it.
+        /// Whether the lease existed before this member became the leader, so that the former leader knows it too.
         var isInherited: Bool
     }
 
@@ -25,23 +25,24 @@ struct LeaseClock: Sendable {
     private var slots: [Slot] = []
     private var freeSlots: [Int] = []
     private var slotOfLease: [LeaseID: Int] = [:]
-    /// The expiry time of each lease, keyed by slot.
+    /// The expiry time of each lease, keyed by the lease's index in `slots`.
     private var ends = IndexedPriorityQueue<Instant>()
-    /// The time at which each revocation in flight is proposed again, keyed by slot.
+    /// When to propose each unapplied revocation again, keyed by the lease's index in `slots`.
     private var revocations = IndexedPriorityQueue<Instant>()
-    /// The time at which each lease's next lease checkpoint is due, keyed by slot.
+    /// When each lease's next checkpoint is due, keyed by the lease's index in `slots`.
     private var checkpoints = IndexedPriorityQueue<Instant>()
-    /// The leases from before this leadership that have no slot yet, or nil once all have one.
+    /// The leases from before this member's election whose timers have not been started yet, or nil once all run.
     private var inherited: InheritedLeases?
     private var nextPass: Instant
-    /// The number of leases granted since a pass had to leave expired leases for later, or nil if the last pass left
-    /// none.
+    /// The number of leases granted since the last check for expired leases, if that check had to leave some of the
+    /// expired ones for later. Otherwise nil.
     private var grantsWhileBehind: Int?
     /// The limit on the rate of revocations that the last call of `takeDue` has set, or nil if there is none.
     private var revocationsPerPass: Int?
     /// Until this time the former leader may still acknowledge renewals.
     private let graceEnd: Instant
-    /// Until this time leases expire late: see ``Lessor/renewalsAreDelayed(at:)``.
+    /// Until this time leases get extra time before they expire, because the member was too busy to read all renewals.
+    /// See ``Lessor/renewalsAreDelayed(at:)``.
     var lenientUntil: Instant
 
     init(_ settings: LessorSettings, inheriting leases: [LeaseID: LeaseRecord], at now: Instant, grace: Duration) {
@@ -66,8 +67,9 @@ struct LeaseClock: Sendable {
         .seconds(lease.remaining > 0 ? min(lease.remaining, LessorLimits.maximumTTL) : granted(lease.timeToLive))
     }
 
-    /// Returns the extra time that leases get while renewals are delayed. A leader without a quorum lasts less than two
-    /// election timeouts. The extra time has that bound so that leases expire even under a lasting overload.
+    /// Returns the extra time that leases get while the member is too busy to read all renewals. It is two election
+    /// timeouts, which is longer than a leader lasts without a quorum. It is bounded so that leases expire even under a
+    /// lasting overload.
     private func lateness(at now: Instant) -> Duration { now < lenientUntil ? settings.grace * 2 : .zero }
 
     private func isAlive(_ slot: Int, at now: Instant) -> Bool {
@@ -78,7 +80,7 @@ struct LeaseClock: Sendable {
 
     var isInheriting: Bool { inherited != nil }
 
-    /// Starts the timers of further inherited leases.
+    /// Starts the timers of some more of the leases that existed before this member became the leader.
     /// - Parameter limit: the number of steps. Each lease takes two: one to sort it and one to add it.
     mutating func inherit(limit: Int, at now: Instant) {
         guard var rest = inherited.take() else { return }
@@ -90,7 +92,8 @@ struct LeaseClock: Sendable {
         if !rest.isEmpty { inherited = rest }
     }
 
-    /// Returns the slot of a lease, or nil for an unknown lease. An inherited lease that has no slot yet gets one now.
+    /// Returns a lease's index in `slots`, or nil for an unknown lease. If the lease predates this member's election
+    /// and has no timer yet, its timer is started now.
     private mutating func slot(of id: LeaseID, at now: Instant) -> Int? {
         if let slot = slotOfLease[id] { return slot }
         guard let lease = inherited?[id] else { return nil }
@@ -142,7 +145,7 @@ struct LeaseClock: Sendable {
         scheduleCheckpoint(slot, at: now)
     }
 
-    /// Schedules the next lease checkpoint, unless the next leader would restart the lease with no more than one
+    /// Schedules a lease's next checkpoint. None is needed if a new leader would give the lease at most one checkpoint
     /// interval anyway.
     private mutating func scheduleCheckpoint(_ slot: Int, at now: Instant) {
         guard let interval = settings.checkpointInterval else { return }
@@ -168,8 +171,8 @@ struct LeaseClock: Sendable {
     mutating func renew(_ id: LeaseID, at now: Instant) -> Lessor.Renewal {
         guard let slot = slot(of: id, at: now) else { return .notFound }
         guard isAlive(slot, at: now) else { return .ended }
-        // An existing lease checkpoint must be reset even if this leader writes none itself, because the next leader
-        // would start from it.
+        // A renewal must first reset any checkpoint of the lease, because the next leader would count down from that
+        // checkpoint. This holds even if this leader writes no checkpoints itself.
         if slots[slot].checkpoint > 0 || slots[slot].pendingCheckpoints > 0 { return .checkpointed }
         slots[slot].end = (slots[slot].isInherited ? max(now, graceEnd) : now) + .seconds(slots[slot].timeToLive)
         ends.set(slot, slots[slot].end)
@@ -183,7 +186,8 @@ struct LeaseClock: Sendable {
 
     // MARK: What is due
 
-    /// Whether expired leases are waiting for earlier revocations, and all of those revocations have been applied.
+    /// Whether more expired leases can be revoked at once: some were left waiting, and all revocations proposed so far
+    /// have been applied.
     var mayRevokeMore: Bool { grantsWhileBehind != nil && revocations.count == 0 && revocationsPerPass == nil }
 
     mutating func takeDue(at now: Instant, revocationsPerPass: Int?) -> DueLeases {
@@ -200,15 +204,15 @@ struct LeaseClock: Sendable {
         return due
     }
 
-    /// Returns the leases to revoke next. While expired leases wait, each grant raises the limit by two revocations, so
-    /// that the backlog shrinks however fast clients grant. The grants share the log with the revocations, and so slow
-    /// down.
+    /// Returns the expired leases to revoke next, up to a limit. While there is a backlog, each newly granted lease
+    /// raises that limit by two, so that the backlog shrinks however fast clients grant leases. Grants then slow down,
+    /// because they share the raft log with the revocations.
     private mutating func takeExpired(at now: Instant) -> [LeaseID] {
         let limit: Int = min(settings.revocationsAtOnce, revocationsPerPass ?? .max) + 2 * (grantsWhileBehind ?? 0)
         grantsWhileBehind = nil
         var expired: [LeaseID] = []
-        // Revocations whose proposals were lost are retried first, because they count against the limit until they are
-        // applied.
+        // First retry the revocations whose proposals were lost. They count as in flight until they are applied, and so
+        // hold up new revocations.
         while expired.count < limit, let (slot, again) = revocations.first, again <= now {
             revocations.set(slot, now + LessorLimits.revocationRetry)
             expired.append(slots[slot].id)

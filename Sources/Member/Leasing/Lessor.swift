@@ -17,7 +17,7 @@ public import Platform
 /// that finds nothing due O(1), and a promotion O(n log n).
 public struct Lessor: Sendable {
     public let settings: LessorSettings
-    /// The timers of the leases, or nil while this lessor is secondary.
+    /// The timers of the leases, or nil while this member is not the leader.
     private var primary: LeaseClock?
 
     public init(_ settings: LessorSettings) { self.settings = settings }
@@ -26,9 +26,9 @@ public struct Lessor: Sendable {
 
     // MARK: Leadership
 
-    /// Makes this member's lessor primary. Each lease gets the time that remained at its last lease checkpoint, or its
-    /// full time to live, plus the grace period. If there are many leases, their expiry is spread out, so that they
-    /// need not all be revoked at the same time.
+    /// Starts the timers of all leases, because this member has become the leader. Each lease gets the time that
+    /// remained at its last checkpoint, or else its full TTL, plus a grace period. If there are many leases, their
+    /// expiry is spread out, so that they need not all be revoked at the same time.
     /// - Parameters:
     ///   - leases: all existing leases.
     ///   - grace: the grace period, or nil for `settings.grace`.
@@ -37,19 +37,19 @@ public struct Lessor: Sendable {
         continuePromotion(limit: .max, at: now)
     }
 
-    /// Begins a promotion that ``continuePromotion(limit:at:)`` completes in steps. The lessor answers for all leases
-    /// at once, but a lease can expire only after a step has reached it.
+    /// Begins to start the timers of all leases on a new leader; ``continuePromotion(limit:at:)`` does the work in
+    /// steps. All leases can be renewed and queried at once, but a lease can expire only after a step has reached it.
     public mutating func beginPromotion(_ leases: [LeaseID: LeaseRecord], at now: Instant, grace: Duration? = nil) {
         primary = LeaseClock(settings, inheriting: leases, at: now, grace: grace ?? settings.grace)
     }
 
     public var isPromoting: Bool { primary?.isInheriting ?? false }
 
-    /// Performs the next part of a promotion.
+    /// Starts the timers of some more of the leases that were passed to `beginPromotion`.
     /// - Parameter limit: the amount of work to do. Each lease takes two units.
     public mutating func continuePromotion(limit: Int, at now: Instant) { primary?.inherit(limit: limit, at: now) }
 
-    /// Makes this member's lessor secondary: another member leads, or there is no leader.
+    /// Drops all lease timers, because this member no longer leads.
     public mutating func demote() { primary = nil }
 
     // MARK: Applied changes
@@ -105,10 +105,10 @@ public struct Lessor: Sendable {
     /// Whether ``takeDue(at:)`` should be called at once, because expired leases wait and no revocation is in progress.
     package var mayRevokeMore: Bool { primary?.mayRevokeMore ?? false }
 
-    /// Returns the revocations and lease checkpoints to propose, once in `LessorLimits.passInterval` and within the
-    /// limits. Expired leases beyond the limit follow as soon as the revocations before them have been applied. A
-    /// proposal that is not applied in time is returned again.
-    /// - Parameter revocationsPerPass: if given, the expired leases beyond this number wait for the next pass.
+    /// Returns the revocations and lease checkpoints to propose. It looks for them once in each
+    /// `LessorLimits.passInterval`, and returns a limited number. Further expired leases follow as soon as the earlier
+    /// revocations have been applied. A proposal that is not applied in time is returned again.
+    /// - Parameter revocationsPerPass: if given, the expired leases beyond this number wait for the next interval.
     public mutating func takeDue(at now: Instant, revocationsPerPass: Int? = nil) -> DueLeases {
         primary?.takeDue(at: now, revocationsPerPass: revocationsPerPass) ?? DueLeases()
     }

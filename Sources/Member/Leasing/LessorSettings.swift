@@ -8,7 +8,8 @@ public struct LessorSettings: Sendable {
     /// The interval between lease checkpoints, or nil to write none. They store a lease's remaining time on all
     /// members, so that the next leader need not restart its TTL. Leases shorter than the interval get none.
     public var checkpointInterval: Duration?
-    /// The number of revocations that may be in flight at once. Grants raise this limit while expired leases wait.
+    /// The number of lease revocations that may be in flight at once. While there is a backlog of expired leases, each
+    /// newly granted lease raises this limit.
     package var revocationsAtOnce: Int = LessorLimits.revocationsAtOnce
 
     public init(grace: Duration, minimumTTL: Int64, checkpointInterval: Duration? = nil) {

@@ -13,8 +13,9 @@ package import RaftCore
 /// Invariant: work is done in order, and nothing is done after a fatal error. A copy of the file would otherwise lack
 /// the changes of the commit that failed before it.
 package struct BackendWriter {
-    /// A job for the backend thread. The queue is bounded: at most one commit, one segment preparation, one copy for
-    /// peers and one replacement of the file are in flight, plus `ClientLimits.awaitedCopies` copies for clients.
+    /// A job for the backend thread. The queue is bounded. It holds at most one commit, one preparation of a WAL
+    /// segment, one copy of the file for peers and one replacement of the file, plus `ClientLimits.awaitedCopies`
+    /// copies for clients.
     package enum Work: Sendable {
         case commit(CommitBatch)
         case copy
@@ -43,8 +44,8 @@ package struct BackendWriter {
     private var defragmenter: Defragmenter
     private var scrub: Scrub = Scrub()
 
-    /// - Parameter pipeline: the WAL's segment pipeline. This writer creates its next segment and frees its removed
-    ///   segments.
+    /// - Parameter pipeline: manages the WAL's segment files. This writer uses it to preallocate the next segment and
+    ///   to free removed segments.
     package init(
         _ slot: BackendSlot, _ installer: SnapshotInstaller, pipeline: SegmentPipeline, clock: any Clock
     ) {
@@ -61,7 +62,7 @@ package struct BackendWriter {
     /// Whether work waits for disk space, or puts are refused because the WAL has no space for its next segment.
     package var waitsForSpace: Bool { !hasFailed && (!waiting.isEmpty || pipeline.isOverdue) }
 
-    /// Performs the waiting work, and all of a batch.
+    /// Performs the jobs that were waiting for disk space, and then the jobs in `batch`.
     /// - Parameter report: called with the result of each step, and with an error.
     /// - Returns: when to call again, with an empty batch; nil if nothing waits.
     package mutating func perform(_ batch: [Work], report: (MemberEvent) -> Void) -> Instant? {
@@ -113,8 +114,8 @@ package struct BackendWriter {
         return pipeline.isOverdue
     }
 
-    /// Starts the copies for clients ahead of the work that waits for disk space. A backup needs no space, and the
-    /// member has already decided which version of the file it may get.
+    /// Starts the backups that clients have requested, ahead of the jobs that wait for disk space. A backup needs no
+    /// space, and the member has already decided which version of the database file it may get.
     private mutating func copyForClients(_ report: (MemberEvent) -> Void) {
         for case .copyForClient(let order) in waiting { copy(for: order, report) }
         waiting.removeAll { if case .copyForClient = $0 { true } else { false } }
@@ -148,8 +149,8 @@ package struct BackendWriter {
             installer.received.release(behind: slot.file)
         case .defragment: report(.defragmented(try defragmenter.step(slot)))
         case .scrub:
-            // The error is dropped: the file itself reports damage to the member, and after any other error the step is
-            // retried.
+            // Verify the next part of the backend file. Errors are ignored: the file itself reports damage to the
+            // member, and after any other error this part is verified again.
             let isComplete: Bool? = try? slot.file.step(&scrub, bytes: MemberLimits.scrubStepBytes)
             report(.scrubbed(isComplete: isComplete ?? false))
         case .copy: report(.copied(try slot.file.beginCopy(named: "snapshot for a peer")))
@@ -163,9 +164,9 @@ package struct BackendWriter {
             defragmenter.startOver()
             report(.replaced(try installer.replace(with: fetched, in: slot)))
         case .remove(let path): installer.remove(path)
-        // If the marker cannot be created, the next start that has the same reason for it tries again.
+        // Failing to create the marker file is harmless: the next start tries again if the file is still needed.
         case .mark(let path): try? installer.disk.createMarker(path)
-        // If the preparation fails, the WAL creates the segment itself when it needs one.
+        // If preallocating the next WAL segment fails, the WAL creates the segment itself when it needs one.
         case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }
         }
         return nil

@@ -4,8 +4,8 @@ internal import MartletMemberCore
 internal import MartletMembership
 internal import MartletWAL
 
-// Detects a hole in the WAL: synced entries that the disk has lost. The backend may lack them too, because it holds
-// only the state of its last checkpoint.
+// Detects a hole in the WAL: synced entries that the disk has lost. The backend may lack those entries too, because it
+// holds only the state of its last commit to disk.
 extension Bootstrapper {
     /// Refuses to start if the WAL has lost synced entries that the backend lacks. Call this before opening the WAL,
     /// which erases the evidence.
@@ -15,8 +15,8 @@ extension Bootstrapper {
         do { hole = try WriteAheadLog.findHole(on: disk, directory: walDirectory) } catch { throw logError(error) }
         guard let hole, hole.durableIndex.rawValue > backend.schema.consistentIndex else { return }
         let isAlone: Bool = (try? BufferedBackend(try backend.file.read()))?.hasOneMember ?? false
-        // This member could help to elect a leader that lacks these entries as well. A lone member may start, because
-        // no better copy exists.
+        // A member that has lost synced entries could help to elect a leader that lacks them too. It may start if it is
+        // alone in its cluster, because no member has better data.
         guard isAlone || configuration.forcesNewCluster else {
             throw MemberError(
                 .corruption,

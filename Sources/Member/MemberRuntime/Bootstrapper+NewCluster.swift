@@ -9,8 +9,8 @@ internal import RaftCore
 // Implements `--force-new-cluster`, the last resort when most members of a cluster are permanently lost.
 extension Bootstrapper {
     /// Appends configuration changes that leave only this member, and commits them without a quorum. Entries after the
-    /// WAL's commit index are committed too, because that index is written late and clients may have had their
-    /// responses. The log is cut only at the first uncommitted membership change, which could remove this member.
+    /// WAL's commit index are committed too: that index is written late, so clients may already have had responses for
+    /// them. The log is cut only at the first uncommitted membership change, which could remove this member.
     mutating func removeOtherMembers(
         _ log: inout WriteAheadLog, _ contents: inout WALContents, _ hardState: inout HardState, _ applier: Applier
     ) throws(MemberError) {
@@ -54,8 +54,8 @@ extension Bootstrapper {
                 ]))
     }
 
-    /// Returns the members that a forced start cuts off, ordered by ID. An added member is included even if its
-    /// addition is not known to be committed. A removed member is left out only if its removal is committed.
+    /// Returns the members that `--force-new-cluster` would remove, ordered by ID. An added member is included even if
+    /// its addition is not known to be committed. A removed member is left out only if its removal is committed.
     private func otherMembers(in contents: WALContents, _ applier: Applier) -> [ClusterMember] {
         var replay = MembershipReplay(from: applier.cluster, learnerLimit: configuration.learnerLimit)
         var members: [MemberID: ClusterMember] = [:]
@@ -68,8 +68,8 @@ extension Bootstrapper {
         return members.values.filter { $0.id != applier.cluster.localID }.sorted { $0.id < $1.id }
     }
 
-    /// Returns the changes that make the local member the only member, and a voter. Its promotion comes first, so that
-    /// the configuration always has a voter.
+    /// Returns the configuration changes that leave the local member as the only member, and as a voter. The change
+    /// that makes it a voter comes first, so that the configuration always has one.
     private func removalsOfOthers(_ cluster: RaftCluster) -> [ConfChange] {
         let id = cluster.localID
         var changes: [ConfChange] = []

@@ -12,10 +12,11 @@ internal import RaftCore
 struct StartPoint {
     /// The snapshot record in the WAL from which the log is read.
     var snapshot: WALSnapshot
-    /// The membership at that snapshot, if the backend's membership is not authoritative (up to version 3.5).
+    /// The membership as of `snapshot`. It is set only up to version 3.5, where the membership in the backend is not
+    /// authoritative.
     var cluster: RaftCluster?
-    /// The membership in the snapshot file, if the backend's membership is authoritative. It is used only to
-    /// cross-check the backend.
+    /// The membership in the snapshot file, used only to cross-check the backend's. It is set only from version 3.6 on,
+    /// where the backend's membership is authoritative.
     var snapshotMembership: RaftCluster?
     var hasV2Keys: Bool = false
 }

@@ -9,11 +9,11 @@ internal import RaftCore
 // Handles a WAL that ends before the backend's last entry, as in a copy of a running member's directory. If the backend
 // came from another member, the WAL may instead end with entries that were never committed.
 extension Bootstrapper {
-    /// Records the backend's state as a snapshot, as if a leader had sent it, so that the log continues after that
-    /// snapshot.
+    /// Repairs a WAL that lacks the last entry that the backend has applied. It records the backend's state as a
+    /// snapshot, as if a leader had sent it, and the log continues after that snapshot.
     ///
     /// The later entries must come from other voters, so a member that is the only voter does not start.
-    /// - Returns: nil if the log is not short, or cannot be continued.
+    /// - Returns: nil if the WAL needs no such repair, or cannot be repaired.
     mutating func continueShortLog(
         _ log: WriteAheadLog, _ contents: inout WALContents, _ start: StartPoint, _ file: BackendFile
     ) throws(MemberError) -> StartPoint? {
@@ -24,8 +24,8 @@ extension Bootstrapper {
         else { return nil }
         let index = backend.consistentIndex
         let term = backend.consistentTerm
-        // The backend's term must be plausible. etcd stores the term only since 3.5, and 3.4 leaves an old value in
-        // place.
+        // Trust the term that the backend has stored only if it is at least the log's last term. etcd stores that term
+        // only since 3.5, and 3.4 leaves an old value in place.
         let isShort: Bool = index > last && term >= max(Term(1), contents.entries.last?.term ?? start.snapshot.term)
         let isReplaced: Bool =
             index > contents.hardState.commit && term > .zero && !file.isCommittedByEtcd
@@ -36,7 +36,8 @@ extension Bootstrapper {
         else { return nil }
         let point: WALSnapshot = WALSnapshot(
             index: backend.consistentIndex, term: backend.consistentTerm, confState: cluster.confState)
-        // Forgetting a vote in the backend's term does no harm, because no other candidate has an entry of that term.
+        // If the backend's last entry has a newer term than the hard state, adopt that term without a vote. Losing the
+        // vote is harmless, because no other candidate has an entry of that term.
         if contents.hardState.term < point.term {
             contents.hardState = HardState(term: point.term, vote: .none, commit: point.index)
         }

@@ -21,7 +21,7 @@ extension Bootstrapper {
             throw logError(error)
         }
         if configuration.has(.recordOlderSnapshotLast) { return recorded }
-        // Before 0.1 a member could record its own snapshot after a leader's newer one.
+        // Sort by index, because Martlet before 0.1 could record a member's own snapshot after a leader's newer one.
         return recorded.sorted { $0.index < $1.index }
     }
 
@@ -80,14 +80,15 @@ extension Bootstrapper {
         return try withMembership(backend, usable, last)
     }
 
-    /// Returns the start point with its membership. Up to version 3.5 the membership in the snapshot files is
-    /// authoritative, and from 3.6 on the backend's is.
+    /// Returns the snapshot at which the restart begins, with the membership as of that snapshot. Up to version 3.5 the
+    /// membership in the snapshot files is authoritative, and from 3.6 on the backend's is.
     private mutating func withMembership(
         _ backend: ExistingBackend, _ usable: [WALSnapshot], _ last: WALSnapshot
     ) throws(MemberError) -> StartPoint {
         guard backend.version.assumed < DirectoryVersion.modern else {
             let loaded = try loadSnapshot(usable)
-            // An older snapshot file cannot be cross-checked, because the log is read only from the last snapshot on.
+            // Only the membership in the last snapshot's file can be compared with the backend's, because the log
+            // before that snapshot is not read.
             let isLast = loaded?.metadata.index == last.index
             return StartPoint(snapshot: last, snapshotMembership: isLast ? loaded.flatMap { membership(in: $0) } : nil)
         }
@@ -99,9 +100,9 @@ extension Bootstrapper {
             loaded = try loadSnapshot(usable)
         }
         guard let loaded else {
-            // Without a snapshot file the membership is replayed from the log, if the log reaches back to the cluster's
-            // bootstrap. That excludes a member restored from a backup: raft would send a new member only its log,
-            // which lacks the restored keys.
+            // Without a snapshot file, rebuild the membership from the log if the log reaches back to the cluster's
+            // bootstrap. Do not do so for a member restored from a backup: raft would then send a new member only the
+            // log, which lacks the restored keys.
             return usable.first?.index == .zero && !usable.contains(where: \.isRestore)
                 ? StartPoint(snapshot: usable[0], cluster: RaftCluster(id: ClusterID(0), localID: .none))
                 : StartPoint(snapshot: last)
@@ -125,7 +126,7 @@ extension Bootstrapper {
         }
     }
 
-    /// The newest readable snapshot file that has a record in the log. Damaged ones are set aside.
+    /// Loads the newest readable snapshot file that the WAL has a record of. Damaged snapshot files are renamed.
     private mutating func loadSnapshot(_ usable: [WALSnapshot]) throws(MemberError) -> Snapshot? {
         do {
             let (snapshot, broken) = try snapshotter.loadNewest { metadata in
@@ -183,8 +184,8 @@ extension Bootstrapper {
         return replay.cluster
     }
 
-    /// Warns if the backend's membership, which is authoritative since 3.6, differs from the one that the snapshot and
-    /// the log give.
+    /// Warns if the membership in the backend differs from the result of replaying the log on the last snapshot. Since
+    /// 3.6 the backend's membership is the authoritative one.
     mutating func compareMembership(of applier: Applier, _ start: StartPoint, _ contents: WALContents) {
         guard let snapshotMembership = start.snapshotMembership else { return }
         let expected = replay(contents, through: applier.backend.consistentIndex, on: snapshotMembership, version: nil)

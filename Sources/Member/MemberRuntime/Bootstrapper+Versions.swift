@@ -23,8 +23,8 @@ struct DirectoryVersion: Equatable {
 
     init(_ schema: BackendSchema) throws(MembershipError) {
         cluster = try schema.clusterVersion.map { text throws(MembershipError) in try SemanticVersion(parsing: text) }
-        // A leader sets the `undecided` version while an initial member has not reported its own. That value says
-        // nothing about the directory's age.
+        // A leader sets the cluster version to `undecided` while an initial member has not reported its version. That
+        // value says nothing about which version wrote the data directory.
         if cluster == ServerVersion.undecided { cluster = nil }
         isBootstrappedByMartlet = schema.creatorVersion != nil
         if let text = schema.storageVersion {

@@ -28,7 +28,8 @@ package struct OpenFiles {
 /// Restores a member from its data directory, or creates a new one there. Formats and order: docs/formats/backend.md,
 /// "Start".
 package struct Bootstrapper {
-    /// A function that receives the members that a forced start is about to remove, and throws to refuse the start.
+    /// A function that receives the members that `--force-new-cluster` is about to remove, and throws to refuse the
+    /// start.
     package typealias ForcedStartCheck = ([ClusterMember], ClusterID) throws(MemberError) -> Void
 
     let configuration: MemberConfiguration
@@ -40,7 +41,7 @@ package struct Bootstrapper {
     var checkForcedStart: ForcedStartCheck?
     /// The messages that the caller should write to the process's log.
     package internal(set) var lines: [LogLine] = []
-    /// The rows that were collected while the most recent backend file was opened, for building the key index.
+    /// The rows collected during the last opening of a backend file. The key index is built from them.
     private var rows: IndexedRows?
 
     package init(
@@ -69,8 +70,8 @@ package struct Bootstrapper {
         do { (member, files) = try hasLog ? restart(existing) : create(existing) } catch {
             throw namingReplacedFiles(error)
         }
-        // The set-aside files are removed only after a successful restart, which proves that the current file is the
-        // member's own. etcd creates an empty file if it finds none.
+        // Remove former databases that a replacement has renamed, but only after a successful restart. That proves that
+        // the current database is the member's own, and not an empty one that etcd created when it found none.
         if hasLog { database.removeReplaced() }
         member.wasDamaged = (try? disk.exists(configuration.damageMarkerPath)) == true
         if let bytes = files.log.directSectorBytes {
@@ -87,7 +88,7 @@ package struct Bootstrapper {
     private mutating func undoUnfinishedReplacement() throws(MemberError) {
         guard let aside = try attempt("use the data directory", { try database.asidePath() }) else { return }
         do throws(DiskError) {
-            // A process that is replacing the file right now holds this lock.
+            // Lock the renamed database before moving it back. A process that is still replacing it holds this lock.
             let file: any DiskFile = try disk.open(aside, .readWrite)
             defer { try? file.close() }
             try file.lock(.flock)
@@ -98,8 +99,8 @@ package struct Bootstrapper {
         lines.append(LogLine(.warn, "put the backend file back after an interrupted replacement", ["path": aside]))
     }
 
-    /// Adds advice to a corruption error if a set-aside database exists. Starting etcd after an interrupted replacement
-    /// leaves an empty database next to the member's real one.
+    /// Adds advice to a corruption error if an interrupted replacement has left the member's database under another
+    /// name. If etcd was started after that, it has created an empty database next to the real one.
     private func namingReplacedFiles(_ error: MemberError) -> MemberError {
         let names: [String] = ((try? disk.list(configuration.snapshotDirectory)) ?? [])
             .filter { $0.hasPrefix("db.martlet-aside.") }
@@ -131,11 +132,12 @@ package struct Bootstrapper {
                 try disk.open(probe, .truncate).close()
                 try disk.remove(probe)
             } catch {
-                // Two errors are harmless. Another member starting in this directory may have removed the probe file. A
-                // full XFS cannot create a file, but a restart needs no new file.
+                // Two errors of this write test are harmless. Another member that starts in this directory may have
+                // removed the test file. A full XFS cannot create a file, but a restart needs no new file.
                 guard error.reason == .noSpace || error.reason == .notFound else { throw error }
             }
-            // If a member has lost its backend, a file that was about to replace it is the only copy of the data.
+            // Keep the temporary files if the member has a WAL but no backend file. One of them may have been about to
+            // replace the backend file, and is then the only copy of the data.
             if !hasBackend, try WriteAheadLog.exists(on: disk, directory: walDirectory) { return }
             // Remove incomplete databases from peers, and the files of interrupted defragmentations.
             for name in try disk.list(configuration.snapshotDirectory)
@@ -314,8 +316,8 @@ package struct Bootstrapper {
     func prepare(_ file: BackendFile) throws(MemberError) {
         do {
             try file.createBuckets()
-            // Sync all these directories, because the sync that should have made a file name durable may have failed
-            // before this start.
+            // Sync the backend file's directory and its parents. An earlier run may have failed to sync them, and so
+            // left a file name that is not durable.
             for directory in [
                 configuration.snapshotDirectory, configuration.memberDirectory, configuration.dataDirectory,
             ] { try disk.syncDirectory(directory) }

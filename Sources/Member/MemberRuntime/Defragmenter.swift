@@ -8,9 +8,10 @@ struct Defragmenter {
     private let disk: any Disk
     private let stepBytes: Int
     private var copy: DefragmentedCopy?
-    /// Why the copy was given up between two steps.
+    /// The error for which the defragmentation was abandoned between two calls of `step`. The next call reports it.
     private var failure: BackendError?
-    /// Replaced files that still have readers, such as a backup.
+    /// Former backend files that a defragmented copy has replaced. They stay open while they have readers, such as a
+    /// backup.
     private var replaced: [BackendFile] = []
 
     init(_ configuration: MemberConfiguration, on disk: any Disk) {
@@ -41,7 +42,7 @@ struct Defragmenter {
         do throws(BackendError) { try copy?.follow(batch) } catch { giveUp(error) }
     }
 
-    /// Removes the copy, and fails the next step.
+    /// Abandons the defragmentation and removes its partial copy of the backend file. The next `step` reports `error`.
     /// - Returns: false if no copy was in progress.
     @discardableResult
     mutating func giveUp(_ error: BackendError) -> Bool {
@@ -56,8 +57,8 @@ struct Defragmenter {
         failure = nil
     }
 
-    /// Closes the replaced files that have no readers left. Closing frees their blocks, which would block other threads
-    /// for too long.
+    /// Closes the former backend files that have no readers left. It is done on this thread because closing frees their
+    /// disk blocks, which would stall other threads for too long.
     /// - Returns: whether any replaced files are still open.
     mutating func closeReplacedFiles() -> Bool {
         replaced.removeAll { $0.readers.isEmpty }

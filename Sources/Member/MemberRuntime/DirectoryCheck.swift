@@ -171,7 +171,7 @@ public struct DirectoryCheck {
     }
 }
 
-/// The snapshotter uses its clock only to measure durations.
+/// A clock that stands still. It suffices for `Snapshotter`, which uses a clock only to measure durations.
 private struct FrozenClock: Clock {
     func now() -> Instant { Instant(nanoseconds: 0) }
     func unixMilliseconds() -> Int64 { 0 }

@@ -9,8 +9,8 @@ internal import Platform
 internal import RaftCore
 internal import Synchronization
 
-/// Drives a `Member`: passes events to it, and hands its output to the network, the disk threads and the clients. The
-/// thread that runs the current iteration owns the driver.
+/// Drives a `Member`: passes events to it, and hands its output to the network, the disk threads and the clients. Any
+/// thread may do so, but only one at a time.
 final class MemberDriver {
     private let core: Member
     private let clock: any Clock
@@ -26,7 +26,8 @@ final class MemberDriver {
     private let onRemoved: @Sendable () -> Void
     private let onLeft: @Sendable () -> Void
 
-    /// The sinks by their `SinkID`; they are kept until the member ends.
+    /// The destinations of responses, one for each event loop, indexed by `SinkID`. They are kept until the member
+    /// ends.
     private var sinks: [any ResponseSink] = []
     private var sinkIDs: [ObjectIdentifier: SinkID] = [:]
     private var events: [MemberEvent] = []
@@ -102,8 +103,8 @@ final class MemberDriver {
 
     // MARK: Iterations
 
-    /// Runs one iteration of the member.
-    /// - Returns: when the next one is due; nil after a failure.
+    /// Passes a batch of events to the member's state machine, and carries out its output.
+    /// - Returns: when to call again; nil after a failure.
     func iterate(_ batch: inout [LoopEvent], _ load: CallerLoad) -> Instant? {
         for event in batch {
             switch event {
@@ -146,7 +147,7 @@ final class MemberDriver {
         return sinks.count - 1
     }
 
-    /// Processes the member's output, and moves the work for the peers out of it.
+    /// Hands the state machine's output to the network, the disk threads and the clients. Leaves `output.peers` empty.
     private func carryOut(_ output: inout MemberOutput, _ load: CallerLoad) {
         if let network, !output.peers.isEmpty {
             var work = PeerWork()
@@ -193,7 +194,8 @@ final class MemberDriver {
 
     // MARK: Stop
 
-    /// Lets the other threads finish their work; their reports wait for the next iteration.
+    /// Waits until the member's helper threads have finished their work. Their results stay queued until the state
+    /// machine runs again.
     func stopThreads() {
         hasStoppedThreads = true
         logThread.catchUp()
@@ -227,7 +229,8 @@ final class MemberDriver {
 }
 
 extension Member {
-    /// Writes a batch that was begun before a stop, and then all that was applied since.
+    /// Commits to the backend file at shutdown: first `batch`, which was already due, and then everything applied
+    /// since.
     package func writeLastCommits(from batch: CommitBatch, to file: BackendFile) throws(BackendError) {
         backendCommitted(BackendCompletion(result: try batch.write(to: file), seconds: 0))
         _ = try lastWork().commit?.write(to: file)

@@ -15,8 +15,8 @@ public struct MemberPlatform: Sendable {
     public var threads: any Threads
     public var entropy: any Entropy
     public var passwords: any Passwords
-    /// The key index of a received snapshot. It is shared with the network, which builds it when it checks the
-    /// snapshot.
+    /// The key index of a snapshot received from a leader. The peer transport builds the index while it verifies the
+    /// snapshot, and the member reuses it for the installation.
     public let received: ReceivedIndex = ReceivedIndex()
 
     public init(
@@ -30,30 +30,28 @@ public struct MemberPlatform: Sendable {
     }
 }
 
-/// A running member. It has the member's state machine, which one thread at a time runs, a thread that writes the WAL,
-/// and a thread that writes the backend file. Any thread may call its methods. A call may run an iteration of the
-/// member on the calling thread, and responses are delivered during that iteration.
+/// A running member: its state machine, a thread that writes the WAL, and a thread that writes the backend file. Any
+/// thread may call its methods. One thread at a time runs the state machine, and that may be the calling thread.
+/// Responses are then delivered during the call.
 public final class MemberLoop: PeerHost {
     private let worker: FlatCombiner<MemberDriver, LoopEvent>
     private let log: FlatCombiner<WALWriter, WALWork>
     private let inbox: LoopInbox
     private let network: (any PeerNetwork)?
-    /// The parker on which `stop()` waits until the member has handed over its leadership.
+    /// `stop()` blocks on this until the member has handed over its leadership.
     private let left: any Parking
-    /// The member's state for other threads, updated in each iteration.
+    /// The member's state for other threads, updated each time the state machine has run.
     private let serving: ServingFlag
     public let memberID: MemberID
     public let clusterID: ClusterID
 
-    /// Opens the data directory and starts the threads.
+    /// Opens the data directory and starts the threads. The callbacks run on the thread that runs the member's state
+    /// machine, and must not block.
     /// - Parameters:
     ///   - network: the connection to the other members; nil for a cluster that has none.
-    ///   - onReady: called once in an iteration, when the member has published its attributes: clients may be served.
-    ///     Must not block.
-    ///   - onFailure: called once in an iteration, when the member cannot continue; the process should end. Must not
-    ///     block.
-    ///   - onRemoved: called once in an iteration, when the member has been removed from its cluster: it should be
-    ///     stopped. Must not block.
+    ///   - onReady: called once when the member has published its attributes and may serve clients.
+    ///   - onFailure: called once when the member cannot continue; the process should end.
+    ///   - onRemoved: called once when the member has been removed from its cluster; it should be stopped.
     /// - Throws: why the member cannot start.
     public static func start(
         _ configuration: MemberConfiguration, on platform: MemberPlatform, network: (any PeerNetwork)? = nil,
@@ -152,7 +150,8 @@ public final class MemberLoop: PeerHost {
     /// Submits requests, all of them or none; responses go to `sink`, some perhaps before the call returns.
     /// - Parameter isIdle: the caller has no other work until it has the responses. If the disk is fast, the call then
     ///   also writes and syncs the log for them, which avoids waking a thread.
-    /// - Returns: false when the mailbox is full: the caller refuses them with `EtcdError.tooManyRequests`.
+    /// - Returns: false when the member's queue is full. The caller then refuses the requests with
+    ///   `EtcdError.tooManyRequests`.
     public func submit(_ requests: [ClientRequest], sink: any ResponseSink, isIdle: Bool) -> Bool {
         guard isIdle else { return worker.offer(.requests(requests, sink: sink)) }
         guard worker.offer(.requests(requests, sink: sink), as: .idle) else { return false }
@@ -165,24 +164,25 @@ public final class MemberLoop: PeerHost {
         submit(requests, sink: sink, isIdle: false)
     }
 
-    /// Requests the member's metrics; `body` is called in an iteration, perhaps before the call returns.
-    /// - Returns: false when the mailbox is full or the member has stopped; `body` is then never called.
+    /// Requests the member's metrics. `body` is called on the thread that runs the state machine, perhaps before this
+    /// method returns.
+    /// - Returns: false when the member's queue is full or the member has stopped; `body` is then never called.
     @discardableResult
     public func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool {
         worker.offer(.member(.statistics(body)))
     }
 
-    /// Whether the member serves clients. It does not while it catches up after its start, in quarantine, or while it
-    /// stops.
+    /// Whether the member serves clients. It does not while it catches up after its start, while it is quarantined for
+    /// wrong or damaged data, or while it stops.
     public var servesClients: Bool { serving.state.servesClients }
 
-    /// The member's state after its last iteration.
+    /// The member's state as of the last run of its state machine.
     public var currentState: MemberState { serving.state }
 
-    /// Accepts a report of the network from or about the other members.
-    /// - Parameter isIdle: the caller has no other work, and sends the iteration's messages at once.
-    /// - Returns: false if the report was dropped because the mailbox is full or the member has stopped. Only reports
-    ///   that may get lost are dropped.
+    /// Passes the member a message from a peer, or news about a peer, from the network.
+    /// - Parameter isIdle: whether the caller has no other work. It then sends the resulting messages at once.
+    /// - Returns: false if the report was dropped because the member's queue is full or the member has stopped. Only
+    ///   reports whose `mayGetLost` is true are dropped.
     @discardableResult
     public func report(_ report: PeerReport, isIdle: Bool) -> Bool {
         let load: CallerLoad = isIdle ? .idle : .busy
@@ -195,17 +195,17 @@ public final class MemberLoop: PeerHost {
         return true
     }
 
-    /// Runs the work that an iteration has deferred to an idle caller. Entries are sent to the peers before this
-    /// member's own sync begins, and the messages that depend on the sync are sent without waiting for the next event
-    /// loop iteration.
+    /// Writes and syncs the WAL on the calling thread, which has no other work. New entries are sent to the peers
+    /// before the sync begins. Messages that depend on the sync are sent right after it, without waiting for the event
+    /// loop.
     private func finishAsIdle() {
         network?.flush()
         log.runDeferred()
         network?.flush()
     }
 
-    /// Transfers leadership, processes the mailbox, syncs the log, commits the backend file and closes both. Must be
-    /// called once.
+    /// Transfers leadership, handles the queued events, syncs the log, commits the backend file and closes both. Must
+    /// be called once.
     public func stop() {
         worker.post(.leave)
         left.park(until: nil)
@@ -221,7 +221,7 @@ final class ServingFlag: Sendable {
     func set(_ state: MemberState) { bits.store(state.bits, ordering: .relaxed) }
 }
 
-/// Events in the loop's mailbox.
+/// An event that is queued for the member's state machine.
 enum LoopEvent: Sendable {
     case requests([ClientRequest], sink: any ResponseSink)
     case member(MemberEvent)
@@ -229,8 +229,8 @@ enum LoopEvent: Sendable {
     case leave
 }
 
-/// Receives the reports of the member's threads. The threads start before the loop exists, so early reports are queued
-/// here.
+/// Passes the results of the member's helper threads to its state machine. The threads start before the state machine
+/// runs, so early results are queued here.
 final class LoopInbox: Sendable {
     private enum State {
         case waiting([LoopEvent])
@@ -251,8 +251,8 @@ final class LoopInbox: Sendable {
 
     func close() { state.withLock { $0 = .closed } }
 
-    /// Passes a report of one of the member's threads to the loop. Such reports are never refused, because the work
-    /// that the threads get limits their number.
+    /// Passes a helper thread's result to the member's state machine. A result is never refused, because their number
+    /// is bounded by the jobs that the threads were given.
     func post(_ event: LoopEvent, at place: IterationPlace) {
         let worker = state.withLock { state -> FlatCombiner<MemberDriver, LoopEvent>? in
             switch state {

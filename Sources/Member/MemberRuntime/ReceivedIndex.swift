@@ -3,7 +3,8 @@ internal import MartletBackend
 internal import MartletMVCC
 internal import Synchronization
 
-/// The key index that the check of a received snapshot has built, kept for its installation.
+/// Keeps the key index that was built while a leader's snapshot was verified, so that installing the snapshot can reuse
+/// it.
 public final class ReceivedIndex: Sendable {
     /// Identifies a received database file. The applied index is not enough, because two leaders' snapshots at the same
     /// index may differ in compacted rows.
@@ -27,8 +28,8 @@ public final class ReceivedIndex: Sendable {
 
     func take() -> (origin: Origin, rows: RestoredRows)? { kept.withLock { $0.take() } }
 
-    /// Frees the key index of a snapshot that raft has ignored, once the member's own file has reached the snapshot's
-    /// applied index.
+    /// Frees the kept key index once `file`, the member's own backend, has caught up with the snapshot that the index
+    /// was built for. This happens if raft has ignored that snapshot.
     func release(behind file: BackendFile) {
         guard !isEmpty, let applied = try? file.schema().consistentIndex else { return }
         kept.withLock { if let origin = $0?.origin, origin.applied <= applied { $0 = nil } }

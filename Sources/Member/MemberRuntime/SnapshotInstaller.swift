@@ -66,7 +66,8 @@ package struct SnapshotInstaller: Sendable {
         }
     }
 
-    /// Opens the renamed database and reads its state. This method blocks, so call it on the backend thread.
+    /// Opens the database that `renameDatabase` has put in place, and reads its state. This method blocks, so call it
+    /// on the backend thread.
     /// - Throws: `.noSpace` when the disk is full. The call may then be retried.
     /// - Complexity: O(size of the database).
     package func openDatabase(of snapshot: Snapshot, in slot: BackendSlot) throws(MemberError) -> InstalledSnapshot {
@@ -118,7 +119,8 @@ package struct SnapshotInstaller: Sendable {
             return .replaced(
                 InstalledSnapshot(applier: try openReplacement(in: slot, "another member"), index: index))
         } catch {
-            // The database has been renamed, so this call cannot be retried. The next start opens the database.
+            // A full disk is not reported as retryable here, because the fetched database has already been renamed into
+            // place. The next start opens it.
             throw error.kind == .noSpace ? MemberError(.disk, error.description) : error
         }
     }
@@ -136,8 +138,8 @@ package struct SnapshotInstaller: Sendable {
 }
 
 extension SnapshotInstaller {
-    /// Opens the database, which checks every page. The same pass builds the key index, unless the check of the
-    /// received snapshot has already built it.
+    /// Opens the backend file and verifies every page. The same pass builds the key index, unless it was already built
+    /// when the file arrived as a leader's snapshot.
     private func open() throws -> (BackendFile, Applier) {
         let path = configuration.backendPath
         let options = configuration.backendFileOptions
@@ -162,12 +164,12 @@ extension SnapshotInstaller {
 extension MemberConfiguration {
     var backendFileOptions: BackendFile.Options {
         var options = BackendFile.Options()
-        // The mapping is larger than the quota, because free pages or a leader with a larger quota can take the file
-        // beyond it.
+        // Map more memory than the quota, because free pages or a leader with a larger quota can make the file exceed
+        // it.
         options.mapCapacity =
             backendMapCapacity ?? quotaBytes.map { max(32 << 30, 4 * Int(min($0, 1 << 42))) } ?? 1 << 38
-        // A reader may pin up to a quota's worth of pages, because the transfer of a full store takes long enough for
-        // clients to write as much again.
+        // A reader may keep up to a quota's worth of pages from being reused. Sending a full store as a snapshot takes
+        // long enough for clients to write as much again.
         options.maxPinnedBytes = max(options.maxPinnedBytes, Int(quotaBytes ?? .max))
         options.cacheBytes = memoryBytes / 2
         options.syncs = !unsafeNoSync

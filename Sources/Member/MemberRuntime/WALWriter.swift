@@ -37,12 +37,11 @@ package final class WALWriter {
     /// Whether there is work that waits for space on the disk.
     package var isWaiting: Bool { !waiting.isEmpty }
 
-    /// Performs the waiting work, and all of a batch. Appends are merged into as few writes and syncs as their order
-    /// allows.
+    /// Performs the jobs that were waiting for disk space, and then the jobs in `batch`. Appends are merged into as few
+    /// writes and syncs as their order allows.
     /// - Parameters:
     ///   - completed: called for each step as soon as it is durable.
-    ///   - cut: called when the segment pipeline has work: a new segment was begun or is overdue, so the next one must
-    ///     be created, or removed segments must be freed.
+    ///   - cut: called when the next WAL segment must be preallocated, or removed segments must be freed.
     /// - Throws: `.noSpace` when the disk is full; the remaining work then waits for the next call. Any other error is
     ///   fatal.
     package func perform(
@@ -51,7 +50,7 @@ package final class WALWriter {
         let work = waiting.isEmpty ? batch : waiting + batch
         waiting = []
         var merged = MergedAppend()
-        /// The number of elements of `work` that are done or merged.
+        /// The number of jobs in `work` that are done, or have been merged into the next write.
         var taken = 0
         do throws(MemberError) {
             while taken < work.count {
@@ -73,14 +72,14 @@ package final class WALWriter {
             try append(&merged, completed, cut)
         } catch {
             if error.kind == .noSpace {
-                // After ENOSPC the WAL still buffers the merged entries, so the retry passes none. Snapshots are
-                // written again, and duplicate records are harmless.
+                // After ENOSPC the WAL still buffers the entries that it could not write, so the retry is an append
+                // without entries. Snapshots are written again; duplicate records are harmless.
                 if !merged.isEmpty {
                     waiting = [.append(sequence: merged.sequence, hardState: nil, entries: [], sync: merged.sync)]
                 }
                 waiting += work[taken...]
-                // Retry at once if the pipeline can free space. The recursion ends, because a prepared segment gives up
-                // space only once.
+                // Retry at once if the preallocated WAL segment can give up space. The recursion ends, because a
+                // segment does so only once.
                 if pipeline.releaseSpareSpace() { return try perform([], completed: completed, cut: cut) }
                 if pipeline.freeSegment() { cut() }
             }
@@ -120,7 +119,8 @@ package final class WALWriter {
             index: snapshot.metadata.index, totalSeconds: (clock.now() - start).inSeconds,
             syncSeconds: saved.syncDuration.inSeconds)
         completed(completion)
-        // This keeps the database of a leader's snapshot that is still to be installed, because its index is higher.
+        // Remove received databases up to this snapshot's index. A leader's snapshot that is still to be installed has
+        // a higher index, and so keeps its database.
         do { _ = try snapshots.releaseSnapDBs(below: snapshot.metadata.index.next()) } catch { throw notRemoved(error) }
         try purge(cut)
     }

@@ -42,9 +42,9 @@ extension RaftCluster {
         }
     }
 
-    /// Updates the rows of `members` and `members_removed` to match this membership. Rows with the same meaning keep
-    /// their exact bytes.
-    /// - Returns: the differences, for the log; empty if there were none.
+    /// Updates the buckets `members` and `members_removed` to match this membership. A row that is already correct
+    /// keeps its exact bytes.
+    /// - Returns: a description of each difference, for log messages; empty if there were none.
     public func correctRows(in backend: BufferedBackend) throws(MembershipError) -> [String] {
         var differences: [String] = []
         var stored: [MemberID: ClusterMember] = [:]

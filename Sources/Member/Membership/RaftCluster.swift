@@ -40,8 +40,8 @@ public struct RaftCluster: Sendable, Equatable {
 
     public func isRemoved(_ id: MemberID) -> Bool { removed.contains(id) }
 
-    /// The differences between two memberships in members and peer URLs, for the log; empty if they agree. Published
-    /// attributes are not compared, because a restore does not write them to the v2 store.
+    /// Describes, for log messages, how two memberships differ in their members and peer URLs. Names and client URLs
+    /// are not compared, because a restore does not write them to the v2 store.
     public func differences(from other: RaftCluster) -> [String] {
         func known(_ member: ClusterMember) -> ClusterMember {
             ClusterMember(id: member.id, peerURLs: member.peerURLs, isLearner: member.isLearner)

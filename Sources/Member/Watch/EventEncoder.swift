@@ -1,8 +1,9 @@
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-/// Encodes the events of one watch or group into a response. It encodes at most `WatchLimits.unsentBytes` or one
-/// fragment at once, and records the positions of the other events for a ``LongResponse`` to encode later.
+/// Encodes events into one watch response, which identical watches can share. It encodes at most
+/// `WatchLimits.unsentBytes` or one fragment at once. For further events it records only their positions, and a
+/// ``LongResponse`` encodes them later.
 struct EventEncoder {
     private let subject: WatchSubject
     private let limits: WatchLimits
@@ -43,7 +44,7 @@ struct EventEncoder {
     }
 }
 
-/// A response with events that lacks only the watch ID.
+/// An encoded watch response with events. Identical watches share it, so the watch ID is added later.
 enum EventResponse {
     case short([UInt8])
     case long(LongResponse)

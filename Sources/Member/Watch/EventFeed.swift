@@ -2,7 +2,7 @@ public import MartletAuth
 public import MartletEtcdProto
 public import MartletMVCC
 
-/// A request of the watch hub to the member.
+/// A request to the member from a ``WatchHub``, which serves the watches of one event loop.
 public enum FeedRequest: Sendable, Equatable {
     /// The ID that matches an answer to its request.
     public struct ID: Hashable, Sendable {
@@ -15,16 +15,17 @@ public enum FeedRequest: Sendable, Equatable {
         }
     }
 
-    /// Requests the member's current revisions and subscribes to new changes. For a new watch, `range` is the range
-    /// that its client must be permitted to read.
+    /// Requests the store's current and compacted revisions, and subscribes to new changes. For a new watch, `range` is
+    /// the key range that the watch's client must be permitted to read.
     case revision(ID, range: KeyRange?, hasPrevious: Bool)
-    /// Requests older changes, for watches that catch up. It is boxed so that it does not enlarge every client request.
+    /// Requests older changes, for watches that are behind. The case is indirect so that it does not enlarge every
+    /// client request.
     indirect case changes(HistoryRead)
     /// Unsubscribes from new changes.
     case leave
 }
 
-/// A watch hub's request for older changes from the store, with the limits on the size of one answer.
+/// A request to read older changes from the store for watches that are behind, with limits on the size of the answer.
 public struct HistoryRead: Sendable, Equatable {
     /// The first revision to read.
     let first: Int64
@@ -34,7 +35,7 @@ public struct HistoryRead: Sendable, Equatable {
     let withPrevious: KeyRangeSet
     /// The size limit of the answer. The answer ends with the revision that brings it to this size.
     let bytes: Int
-    /// The number of slices of the store after which the read is answered, even if it has found few changes.
+    /// The store is read in short steps. The request is answered after this many steps, even if few changes were found.
     let slices: Int
 }
 
@@ -51,20 +52,21 @@ public enum FeedResponse: Sendable, Equatable {
     case unavailable(EtcdError)
 }
 
-/// A message of the member to the watch hubs. The order of messages is significant.
+/// A message from the member to a ``WatchHub``, which serves the watches of one event loop. Messages must be handled in
+/// order.
 public enum FeedMessage: Sendable {
     case answer(FeedResponse, to: FeedRequest.ID, ResponseHeader)
     /// Names the user who is permitted to read a new watch's range. While authentication is on, this message precedes
-    /// the answer for that watch.
+    /// the `answer` to the request with the same ID.
     case permitted(ClientIdentity, FeedRequest.ID)
-    /// Users or roles have changed, or authentication was switched on or off. All changes published before this message
-    /// are older than the new rules.
+    /// Users or roles have changed, or authentication was switched on or off. All key changes that were sent before
+    /// this message happened before that.
     indirect case accessChanged(AuthStore)
     /// The leader has been lost for so long that streams which require one must end.
     case leaderLost
     /// The member serves no watches from now on: all streams must end with this error.
     case ended(EtcdError)
-    /// The newest changes, and the header for the following responses.
+    /// The store's newest changes, and the header to use in watch responses from now on.
     case published(EventBatch, ResponseHeader)
     /// The answer to ``FeedRequest/changes(_:)``. It has all requested changes, or a first part that is large enough
     /// for a response.
@@ -73,13 +75,13 @@ public enum FeedMessage: Sendable {
     case compacted(Int64)
 }
 
-/// The member's side of watches: publishes the store's changes to the watch hubs and reads older changes for them. It
-/// reads all changes from the store's rows in slices, so that a large change does not block the member.
+/// The member's side of watches. It sends the store's new changes to the event loops that serve watches, and reads
+/// older changes on request. It reads the store in short steps, so that a large change does not block the member.
 ///
 /// Invariant: without subscribers nothing is read.
 public struct EventFeed: Sendable {
-    /// The most separate key ranges for which previous values are tracked. Beyond it, the previous values of all keys
-    /// are published.
+    /// The most separate key ranges that `withPrevious` may hold. With more ranges, the events of all keys include
+    /// their previous values.
     private static let previousRangeLimit: Int = 256
 
     private struct Read {
@@ -89,18 +91,19 @@ public struct EventFeed: Sendable {
         var slicesLeft: Int
     }
 
-    /// The sinks that get new changes.
+    /// The numbers of the event loops that have subscribed to new changes.
     private var subscribers: [Int] = []
-    /// The keys for which any watch has asked for previous values since the feed last had no subscribers.
+    /// The keys whose events must include the previous value, because a watch has asked for it. The set is emptied only
+    /// when no event loop is subscribed.
     private var withPrevious: KeyRangeSet = KeyRangeSet()
     /// The last revision that has been published.
     private var published: Int64 = 0
-    /// The incomplete batch of the next publication, if one slice was not enough.
+    /// The new changes read so far for the subscribers, if one step of reading did not complete a revision.
     private var next: EventBatch?
-    /// The reads in progress; they get slices in round-robin order.
+    /// The unfinished reads of older changes. They take turns, one short step at a time.
     private var reads: [Read] = []
     private var ticksWithoutLeader = 0
-    /// The sinks that have had streams which require a leader.
+    /// The numbers of the event loops that have had watch streams which require a leader.
     private var sinksRequiringLeader: Set<Int> = []
 
     public init() {}
@@ -112,7 +115,7 @@ public struct EventFeed: Sendable {
     /// Returns whether changes are waiting to be published. Compaction must not remove their rows yet.
     public func isBehind(_ store: KeyValueStore) -> Bool { hasSubscribers && published < store.currentRevision }
 
-    /// Handles a request of a sink.
+    /// Handles a request from the event loop with the number `sink`.
     /// - Returns: the answer, if it is available immediately.
     /// - Parameter header: cluster, member and term for the responses.
     public mutating func receive(
@@ -146,14 +149,14 @@ public struct EventFeed: Sendable {
     public mutating func reportLeaderLoss(to sink: Int) { sinksRequiringLeader.insert(sink) }
 
     /// Advances the time by one tick. Streams that require a leader end after three election timeouts without one.
-    /// - Returns: the sinks to notify.
+    /// - Returns: the numbers of the event loops whose streams must be told that the leader is lost.
     public mutating func tick(hasLeader: Bool, electionTicks: Int) -> [Int] {
         ticksWithoutLeader = hasLeader ? 0 : ticksWithoutLeader + 1
         return ticksWithoutLeader == 3 * electionTicks ? sinksRequiringLeader.sorted() : []
     }
 
-    /// Ends all subscriptions and reads.
-    /// - Returns: the sinks to notify.
+    /// Ends all subscriptions to new changes, and all reads of older changes.
+    /// - Returns: the numbers of the event loops that had any, and must be notified.
     public mutating func endAll() -> [Int] {
         let sinks = Set(subscribers).union(reads.map(\.sink)).sorted()
         subscribers.removeAll()
@@ -162,29 +165,30 @@ public struct EventFeed: Sendable {
         return sinks
     }
 
-    /// Handles the replacement of the store. If the former store had wrong data, it may have published revisions that
-    /// the new store has yet to reach. All subscriptions and reads then end, because their watches would miss those
-    /// changes.
-    /// - Returns: the sinks whose subscriptions or reads have ended.
+    /// Handles the replacement of the store. If the former store had wrong data, watches may have received revisions
+    /// that the new store has yet to reach. They would miss the real changes of those revisions, so all subscriptions
+    /// and reads then end.
+    /// - Returns: the numbers of the event loops whose subscriptions or reads have ended.
     public mutating func storeReplaced(by store: KeyValueStore) -> [Int] {
         guard published <= store.currentRevision || subscribers.isEmpty else { return endAll() }
         next = nil
-        // Changes compacted in the new store cannot be published; the watches detect the gap.
+        // Skip the changes that the new store has compacted. The watches notice that revisions are missing.
         published = max(published, store.compactRevision - 1)
         return []
     }
 
-    /// Reads the next changes to publish. Called after each change of the store; costs nothing without subscribers.
-    /// - Returns: the batch and the sinks that receive it; nil if there is nothing to publish, or a revision has not
-    ///   been read completely.
+    /// Reads the store's next changes for the subscribed event loops. Call this after each change of the store; it
+    /// costs nothing without subscribers.
+    /// - Returns: the changes, and the numbers of the event loops that receive them. The result is nil if there are no
+    ///   new changes, or if a revision has not been read completely.
     public mutating func publish(_ store: KeyValueStore) throws(StoreError) -> (sinks: [Int], batch: EventBatch)? {
         guard isBehind(store) else { return nil }
         var batch = next ?? EventBatch(from: published + 1, withPrevious: withPrevious)
         next = nil
         let isWhole: Bool
         do { isWhole = try store.readEvents(into: &batch, includingCompacted: true) } catch {
-            // Publication skips past a damaged page. The watches detect the gap, and hit the same page when they read
-            // the store.
+            // After a damaged page, skip to the current revision. The watches notice that revisions are missing, and
+            // hit the same page when they read those from the store.
             if error.isDamage { published = store.currentRevision }
             throw error
         }
@@ -196,8 +200,8 @@ public struct EventFeed: Sendable {
         return (subscribers, batch)
     }
 
-    /// Performs a slice of the next read in round-robin order.
-    /// - Returns: its answer with the sink that requested it, if the answer is ready.
+    /// Continues one of the pending reads of older changes by a short step. The reads take turns.
+    /// - Returns: the answer and the number of the event loop that asked, if that read is now complete.
     public mutating func read(_ store: KeyValueStore) throws(StoreError) -> (sink: Int, report: FeedMessage)? {
         guard !reads.isEmpty else { return nil }
         var read = reads.removeFirst()
@@ -208,13 +212,13 @@ public struct EventFeed: Sendable {
                 read.batch.last >= store.currentRevision || read.batch.bytes.count >= read.bytes
                 || (read.slicesLeft <= 0 && read.batch.last >= read.batch.first)
             if isWhole, isEnough { return (read.sink, .changes(read.batch)) }
-            // A read in the middle of a large revision goes first, so that the sinks do not each hold a part of that
-            // revision in memory.
+            // A read that has stopped inside a large revision continues first, so that several reads do not each hold a
+            // part of that revision in memory.
             reads.insert(read, at: read.batch.bytes.count >= read.bytes ? 0 : reads.count)
             return nil
         } catch {
-            // A damaged page has destroyed this history on this member. Reporting a compaction is the only way to tell
-            // a client so.
+            // If a damaged page has destroyed the requested changes, report them as compacted. The watch API has no
+            // other way to tell a client that they are gone.
             if error.isDamage { return (read.sink, .compacted(store.currentRevision + 1)) }
             guard case .rejected(.compacted) = error else { throw error }
             return (read.sink, .compacted(store.compactRevision))

@@ -3,10 +3,10 @@ internal import MartletMVCC
 
 /// The newest changes, in memory. Watchers that are slightly behind read them from here instead of from the store.
 ///
-/// Invariant: the runs cover the revisions from `first` through `last` without a gap.
+/// Invariant: the elements of `runs` cover the revisions from `first` through `last` without a gap.
 struct EventLog {
-    /// The log drops a whole run at a time. So that it drops little, a run holds at most `byteLimit / parts` bytes,
-    /// plus one batch.
+    /// Old changes are dropped one element of `runs` at a time. To keep those steps small, an element holds at most
+    /// `byteLimit / parts` bytes, plus one batch of changes.
     private static let parts: Int = 32
 
     private var runs: [EventRun] = []
@@ -17,17 +17,17 @@ struct EventLog {
 
     /// - Parameters:
     ///   - last: the revision before the first one to keep.
-    ///   - byteLimit: bytes of events to keep; the newest run is always kept.
+    ///   - byteLimit: bytes of events to keep; the newest `EventRun` is kept even if it is larger.
     init(after last: Int64, byteLimit: Int) {
         self.last = last
         self.byteLimit = byteLimit
     }
 
-    /// The first revision that the log holds.
+    /// The oldest revision whose changes are still kept here.
     var first: Int64 { runs.first?.first ?? last + 1 }
 
-    /// Appends a batch, and drops the oldest runs beyond the byte limit.
-    /// - Returns: false if changes before the batch are missing; the log then restarts with this batch.
+    /// Appends a batch of changes, and drops the oldest changes beyond the byte limit.
+    /// - Returns: false if revisions before the batch are missing. All earlier changes are then dropped.
     mutating func append(_ batch: EventBatch) -> Bool {
         let isGapless = batch.first <= last + 1
         if !isGapless { removeAll() }
@@ -51,8 +51,8 @@ struct EventLog {
         bytes = 0
     }
 
-    /// Appends the events that match `subject` to the encoder until it has `limit` bytes. Starts at revision `cursor`
-    /// in the run at `position`, and advances `cursor` past those events.
+    /// Appends the events that match `subject` to `encoder`, until it holds `limit` bytes. Starts at revision `cursor`,
+    /// which is in `runs[position]`, and advances `cursor` past those events.
     /// - Returns: the approximate number of events examined.
     mutating func encode(
         _ subject: WatchSubject, at position: Int, from cursor: inout Int64, limit: Int,
@@ -67,7 +67,8 @@ struct EventLog {
         return work
     }
 
-    /// The position of the run that covers a revision; nil if a watcher must read it from the store. O(log n).
+    /// Returns the index in `runs` of the changes at `revision`, or nil if a watch of `subject` must read them from the
+    /// store. O(log n).
     func position(of revision: Int64, for subject: WatchSubject) -> Int? {
         guard revision >= first, revision <= last else { return nil }
         var low = 0

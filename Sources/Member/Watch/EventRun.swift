@@ -1,10 +1,10 @@
 internal import Base
 internal import MartletMVCC
 
-/// Consecutive batches of changes from which unsynced watches catch up. When many watches read the same run, its events
-/// are sorted by key once, so that each watch finds its own events without scanning the others.
+/// Consecutive batches of changes, from which watches that are behind catch up. When many watches read them, the events
+/// are sorted by key once, so that each watch finds its own events without scanning the rest.
 struct EventRun: Sendable {
-    /// The position of an event in the run. Positions compare in the order of the events.
+    /// The position of an event: the index of its batch, and its index in that batch. Earlier events compare as less.
     private struct Place: Comparable {
         let batch: Int32
         let event: Int32
@@ -12,8 +12,8 @@ struct EventRun: Sendable {
         static func < (a: Place, b: Place) -> Bool { a.batch != b.batch ? a.batch < b.batch : a.event < b.event }
     }
 
-    /// The number of full scans after which the events are sorted by key. Sorting costs about as much as this many
-    /// scans.
+    /// The events are sorted by key once watches have scanned them this many times. Sorting costs about as much as that
+    /// many scans.
     private static let scansBeforeOrdering: Int = 16
 
     private var batches: [EventBatch] = []
@@ -30,7 +30,7 @@ struct EventRun: Sendable {
     var withPrevious: KeyRangeSet { batches[0].withPrevious }
     var firstBatch: EventBatch { batches[0] }
 
-    /// Adds a batch to the end of the run. The batch may repeat revisions of the previous batch.
+    /// Adds a batch of changes at the end. It may repeat revisions of the previous batch.
     mutating func append(_ batch: EventBatch) {
         assert(batches.isEmpty || batch.withPrevious == withPrevious, "only some events have their previous values")
         batches.append(batch)

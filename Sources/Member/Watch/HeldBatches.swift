@@ -1,7 +1,8 @@
 internal import MartletMVCC
 
-/// Tracks the batches that long responses keep in memory. Each batch is charged to only one of the streams that use it,
-/// the *payer*. Further watches of a large revision then need memory only for their own unsent output.
+/// Tracks the batches of changes that stay in memory while large watch responses are sent in parts. A batch counts
+/// against the memory of only one of the streams that use it, the *payer*. Further watches of a large revision then
+/// need memory only for their own unsent output.
 struct HeldBatches: Sendable {
     private struct Entry {
         let batch: EventBatch
@@ -10,10 +11,12 @@ struct HeldBatches: Sendable {
     }
 
     private var entries: [Entry] = []
-    /// The streams that have become the payer of a batch because its former payer has finished.
+    /// The streams that are newly charged for the memory of a shared batch of changes, because the stream that was
+    /// charged for it has finished with it.
     private var newPayers: [Int] = []
 
-    /// Returns the index of a held batch with the same changes as `batch`, even if a different read produced it.
+    /// Returns the index in `entries` of a batch with the same changes as `batch`, even if the two were read from the
+    /// store separately.
     private func index(of batch: EventBatch) -> Int? {
         entries.firstIndex {
             ($0.batch.first, $0.batch.last, $0.batch.bytes.count) == (batch.first, batch.last, batch.bytes.count)
@@ -23,7 +26,7 @@ struct HeldBatches: Sendable {
 
     func first(where isWanted: (EventBatch) -> Bool) -> EventBatch? { entries.first { isWanted($0.batch) }?.batch }
 
-    /// Returns the additional memory that holding these batches would take.
+    /// Returns the size in bytes of those `batches` that are not yet kept in memory for any stream.
     func addedBytes(of batches: [EventBatch]) -> Int {
         batches.reduce(0) { $0 + (index(of: $1) == nil ? $1.bytes.count : 0) }
     }

@@ -1,8 +1,9 @@
 internal import Base
 internal import MartletMVCC
 
-/// Finds the watch groups whose key ranges contain a key. It is a treap ordered by the start of the ranges, in which
-/// each node stores the greatest range end in its subtree. Nodes are numbered and stored in an array.
+/// Maps watched key ranges to numbers, and finds the numbers of all ranges that contain a key. It is a treap ordered by
+/// the start of the ranges, in which each node stores the greatest range end in its subtree. The nodes are stored in an
+/// array.
 ///
 /// Insert and remove take O(log n), finding the ranges around a key O(log n + found), expected.
 ///
@@ -67,7 +68,7 @@ struct IntervalTree {
         return nodes.count - 1
     }
 
-    /// Removes a number, which must be present under this range.
+    /// Removes `number` from the numbers stored for `range`. It must be among them.
     mutating func remove(_ range: KeyRange, _ number: Int) { root = remove(range, number, below: root) }
 
     private mutating func remove(_ range: KeyRange, _ number: Int, below node: Int) -> Int {

@@ -5,7 +5,7 @@ internal import MartletMVCC
 /// however many watches it has. The response is one message, or several fragments if the client allows them. A message
 /// may be sent in pieces.
 struct LongResponse: Sendable {
-    /// A range of events in a batch. Only the events that match the subject belong to the response.
+    /// A range of events in a batch of changes. Only the events that match the watch belong to the response.
     struct Run: Sendable {
         let batch: EventBatch
         var positions: Range<Int>
@@ -22,7 +22,7 @@ struct LongResponse: Sendable {
     private let subject: WatchSubject
     private let range: KeyRange
     private let header: ResponseHeader
-    /// Encoded bytes that come before `runs`.
+    /// The part of the response that is encoded but not yet sent. It precedes the events in `runs`.
     private var pending: ArraySlice<UInt8>
     private var runs: ArraySlice<Run>
     /// The encoded fields that end the current message: header, fragment flag and watch ID.

@@ -1,25 +1,25 @@
 internal import MartletMVCC
 
-/// Holds back the publications that none of a sink's watches match, so that a put does not wake every event loop. The
-/// sink gets those publications, in order, with its next message or with the next tick.
+/// Holds back new changes from each event loop (a *sink*) that has no watch for them, so that a put does not wake every
+/// event loop. The event loop gets those changes later and in order, with its next message or at the next tick.
 public struct QuietSinks: Sendable {
-    /// With at most this many subscribers nothing is held back, because matching the events costs as much as waking the
-    /// sinks.
+    /// With at most this many subscribed event loops, all get every change at once. Finding out which of them watch a
+    /// change would cost as much as waking them.
     private static let fewSinks: Int = 2
-    /// The most ranges tracked for one sink. Ranges are kept until their sink unsubscribes, and a sink with more gets
-    /// every publication at once.
+    /// The most watched key ranges that are tracked for one event loop. An event loop with more ranges gets every
+    /// change at once. Ranges are kept until their event loop unsubscribes.
     private static let rangeLimit: Int = 4096
-    /// The size in bytes from which a publication is never held back.
+    /// A batch of changes with at least this many bytes goes to all subscribed event loops at once.
     private static let largeBatch: Int = 64 << 10
 
     private struct Sink {
-        /// The key ranges that the sink watches, or nil if it gets the changes of all keys.
+        /// The key ranges that this event loop watches, or nil if it gets the changes of all keys.
         var ranges: Set<KeyRange>? = []
         var held: [FeedMessage] = []
         var hasMatch: Bool = false
     }
 
-    /// The state of each sink, indexed by its number.
+    /// The watched ranges and delayed messages of each event loop, indexed by the event loop's number.
     private var sinks: [Sink] = []
     private var index: RangeIndex = RangeIndex()
 
@@ -42,8 +42,9 @@ public struct QuietSinks: Sendable {
         sinks[sink].ranges = ranges
     }
 
-    /// Holds a publication back for the subscribers whose watches it does not match.
-    /// - Returns: the subscribers that get the publication now. Call ``release(_:)`` for each of them first.
+    /// Decides which subscribed event loops get a message with new changes now. For those without a matching watch, the
+    /// message is queued.
+    /// - Returns: the event loops that get the message now. Call ``release(_:)`` for each of them first.
     public mutating func route(_ message: FeedMessage, to subscribers: [Int]) -> [Int] {
         guard subscribers.count > Self.fewSinks, case .published(let batch, _) = message,
             batch.bytes.count < Self.largeBatch
@@ -58,13 +59,13 @@ public struct QuietSinks: Sendable {
         }
     }
 
-    /// Removes and returns the messages held back for a sink. They must reach the sink before any other message.
+    /// Removes and returns the delayed messages for the event loop `sink`. They must reach it before any other message.
     public mutating func release(_ sink: Int) -> [FeedMessage] {
         guard sink < sinks.count, !sinks[sink].held.isEmpty else { return [] }
         defer { sinks[sink].held = [] }
         return sinks[sink].held
     }
 
-    /// The sinks for which messages are held back.
+    /// The numbers of the event loops that have delayed messages.
     public var waiting: [Int] { sinks.indices.filter { !sinks[$0].held.isEmpty } }
 }

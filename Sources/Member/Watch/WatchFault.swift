@@ -1,9 +1,9 @@
-/// Faults that can be injected in a debug build, to show that the watch checker detects them.
+/// Faults that can be injected in a debug build, to show that the tests' checks of watch histories detect them.
 ///
 /// Each is a plausible bug of a watch implementation; etcd has had some of them. In a release build
 /// `WatchLimits.has(_:)` is the constant false.
 package enum WatchFault: String, Sendable, CaseIterable {
-    /// A watch whose stream is full continues after the batch that it could not receive.
+    /// A watch skips the changes that it could not receive while its stream was full.
     case loseOnResync
     /// A watch whose stream is full continues one revision too early, and so repeats events.
     case repeatOnResync
@@ -14,7 +14,8 @@ package enum WatchFault: String, Sendable, CaseIterable {
     case progressAhead
     /// A watch receives its history before `created`.
     case eventsBeforeCreated
-    /// A watch for new changes begins after the last published revision instead of the store's revision.
+    /// A watch for new changes begins after the last revision that was sent to watches, which may be older than the
+    /// store's current revision.
     case beginTooEarly
     /// A watch whose history has been compacted continues after the gap.
     case passOverCompacted

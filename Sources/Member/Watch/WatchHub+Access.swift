@@ -2,15 +2,17 @@ internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletMVCC
 
-// Ends the streams whose clients have lost the right to a range, their password or their account.
+// Ends a watch stream when its user is deleted, gets another password, or may no longer read a watched range.
 //
 // The whole stream ends, without a last progress notification. Its client then logs in again, and resumes each watch
 // after the last event that it has received.
 extension WatchHub {
-    /// The most streams that are ended in one step. Each costs the owner a write to a connection.
+    /// The most streams that one call of `takeFailures()` ends for lost permissions. Each costs the event loop a write
+    /// to a connection.
     private static let revocationsAtOnce: Int = 128
 
-    /// Records the user of a stream, unless the stream has been closed or its number reused since it sent the request.
+    /// Records `reader` as the user of the stream that sent `request`. Does nothing if that stream has since been
+    /// closed, even if a new stream has its number.
     mutating func permit(_ reader: ClientIdentity, for request: FeedRequest.ID) {
         guard streams[request.stream]?.requests.contains(request.number) == true else { return }
         streams[request.stream]?.reader = reader

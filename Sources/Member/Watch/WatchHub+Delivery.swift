@@ -3,19 +3,21 @@ internal import MartletMVCC
 
 // Delivers changes to the watches.
 extension WatchHub {
-    /// The limit on the total size of the copies of one long response, as a multiple of `WatchLimits.unsentBytes`.
+    /// Identical watches each get a copy of a large response. This limits the total size of those copies, as a multiple
+    /// of `WatchLimits.unsentBytes`.
     private static let streamBuffersAtOnce: Int = 64
     /// The number of response bytes that count as the same amount of work as examining one event.
     private static let bytesPerEvent: Int = 4 << 10
-    /// The number of slices after which a read of the store for few watches is answered, even if it has found few
-    /// changes.
+    /// The member reads older changes from the store in short steps. When few watches wait, it answers after this many
+    /// steps, even if it has found few changes.
     private static let slicesPerRead: Int = 32
-    /// The number of waiting watches for which a read of the store grows by the size of a single watch's read.
+    /// A read of older changes grows with the number of watches that wait for it: by its base size for every this many
+    /// watches.
     private static let watchesPerReadSize: Int = 1024
     /// A read of the store is at most this many times as large as one for a single watch.
     private static let largestReadScale: Int = 32
 
-    /// Handles a publication or an answer of the member.
+    /// Handles a message from the member: new changes, or the answer to a request.
     public mutating func receive(_ report: FeedMessage, reserve: Reserve = { _, _ in true }) {
         switch report {
         case .answer(let answer, let request, let header):
@@ -32,12 +34,13 @@ extension WatchHub {
         }
     }
 
-    /// Handles new changes. Changes that are already in the log are ignored.
+    /// Delivers new changes of the store to the watches that are up to date. Revisions that were already received are
+    /// ignored.
     private mutating func publish(_ batch: EventBatch, _ reserve: Reserve) {
         guard isSubscribed, batch.last > log.last else { return }
         let former = log.last
         guard log.append(batch) else { return unsyncAll(from: former + 1) }
-        // The index is copied because the loop below mutates `self`.
+        // Copy `self.index`, because the loop below mutates `self` while it searches the index.
         let index = index
         for (position, event) in batch.events.enumerated() where event.revision > former {
             index.forEachGroup(of: batch.key(of: event)) { group in
@@ -52,11 +55,13 @@ extension WatchHub {
         notifyAwaitedProgress()
     }
 
-    /// Delivers the events of a batch to the synced watches of a group. The events are encoded once for all of them.
+    /// Delivers the events of `batch` to the up-to-date watches in a group of identical watches. The events are encoded
+    /// once for the whole group.
     private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64, _ reserve: Reserve) {
         let subject = groups[group].subject
         if subject.lacksPrevious(in: batch) {
-            // This batch was published before the member learned that the group needs previous values.
+            // These watches need previous values, but the member sent `batch` before it learned that. They must read
+            // the changes again.
             groups[group].matches.removeAll(keepingCapacity: true)
             return unsync(groups[group].synced, from: cursor)
         }
@@ -70,8 +75,8 @@ extension WatchHub {
         if bytes > limits.responseBytes,
             bytes * groups[group].synced.count > Self.streamBuffersAtOnce * limits.unsentBytes
         {
-            // A copy of the response for each watch would take too much memory, so the watches read it in parts from
-            // the log.
+            // A copy of this response for each watch would take too much memory. So treat the watches as behind: each
+            // then reads the changes in parts from `log`.
             return unsync(groups[group].synced, from: cursor)
         }
         let response: EventResponse = encoder.finish(header)
@@ -93,7 +98,7 @@ extension WatchHub {
     }
 
     /// Appends a response to the output of a watch's stream.
-    /// - Returns: false if the owner has no memory for the response.
+    /// - Returns: false if `reserve` refuses the memory for the response.
     private mutating func send(_ response: EventResponse, to number: Int, _ watcher: Watcher, _ reserve: Reserve)
         -> Bool
     {
@@ -101,7 +106,7 @@ extension WatchHub {
         case .short(let bytes):
             guard reserveMemory(bytes.count, watcher.stream, reserve) else { return false }
             let isFirst = streams[watcher.stream]?.append { out in
-                // Reserve space for the ID too, or appending it would copy a large response once more.
+                // Reserve space for the watch ID too, or appending it would copy a large response once more.
                 if out.isEmpty { out.reserveCapacity(bytes.count + WatchResponse.idBytes) }
                 out.append(contentsOf: bytes)
                 WatchResponse.appendID(watcher.id, to: &out)
@@ -111,8 +116,8 @@ extension WatchHub {
             let batches = long.batches
             let users = groups[watcher.group].users
             let added: Int = held.addedBytes(of: batches)
-            // Sending in pieces keeps the batch in memory, which is worthwhile only if a copy for each watch would take
-            // more.
+            // Sending a response in pieces keeps its unencoded changes in memory. That is worthwhile only if a whole
+            // encoded response for each watch would take more memory.
             long.isInPieces = streams[watcher.stream]?.takesPieces == true && added / users < long.byteCount * 3 / 4
             long.watchID = watcher.id
             let output: Int = long.outputBytes(limits)
@@ -127,7 +132,8 @@ extension WatchHub {
         return true
     }
 
-    /// Marks synced watches that could not receive a batch as unsynced; they continue at its beginning.
+    /// Marks up-to-date watches as behind, because they could not receive new changes. They catch up from revision
+    /// `cursor`.
     private mutating func unsync(_ numbers: some Sequence<Int>, from cursor: Int64) {
         let cursor = limits.has(.loseOnResync) ? log.last + 1 : limits.has(.repeatOnResync) ? cursor - 1 : cursor
         for number in numbers {
@@ -137,8 +143,8 @@ extension WatchHub {
         }
     }
 
-    /// Marks all synced watches as unsynced after a gap in the log, so that they read the missing changes from the
-    /// store.
+    /// Marks all up-to-date watches as behind, because the changes from revision `cursor` on were not all received. The
+    /// watches then read the missing changes from the store.
     mutating func unsyncAll(from cursor: Int64) {
         for group in groups.indices where !groups[group].synced.isEmpty { unsync(groups[group].synced, from: cursor) }
         wakeFuture()
@@ -153,22 +159,22 @@ extension WatchHub {
 
     // MARK: Catching up
 
-    /// Lets unsynced watches catch up, one after the other.
+    /// Delivers older changes to the watches that are behind, one watch after the other.
     /// - Parameter limit: approximate number of events to examine.
     public mutating func work(limit: Int = 10_000, reserve: Reserve = { _, _ in true }) {
         var left = limit
         while left > 0, let number = lagging.popFirst() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            // Prefer a batch that a long response already holds. Another read would put a second copy of a large
-            // revision into memory.
+            // Prefer changes that are already in memory for another watch's large response. Reading them from the store
+            // again would put a second copy of a large revision into memory.
             var shared: EventRun? = held.first { watcher.cursor != compacted && serves($0, watcher) }.map(EventRun.init)
             if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
                 place(number)
             } else if watcher.cursor != compacted,
                 let position = log.position(of: watcher.cursor, for: groups[watcher.group].subject)
             {
-                // A watch at the compaction revision does not read the log, because only the store knows which changes
-                // of that revision remain.
+                // Read from the recent changes in memory. A watch at the compaction revision must not do so, because
+                // only the store knows which changes of that revision remain.
                 left -= readLog(number, watcher, from: position, reserve)
             } else if shared != nil || history.map({ serves($0.run.firstBatch, watcher) }) ?? false {
                 let subject: WatchSubject = groups[watcher.group].subject
@@ -195,7 +201,7 @@ extension WatchHub {
             && !subject.lacksPrevious(in: batch) && (batch.keys?.covers(subject.range) ?? true)
     }
 
-    /// Delivers the matching events of the next batches to a watch, up to the size of one response.
+    /// Delivers up to one response of matching events to a watch that is behind, from the recent changes in memory.
     /// - Returns: the approximate number of events examined.
     private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int, _ reserve: Reserve) -> Int {
         let subject = groups[watcher.group].subject
@@ -206,7 +212,7 @@ extension WatchHub {
         return seen + encoder.byteCount / Self.bytesPerEvent
     }
 
-    /// Sends the events that a watch has read, and moves the watch to its next place.
+    /// Sends the events in `encoder` to a watch, and lets the watch continue at revision `cursor`.
     private mutating func advance(
         _ number: Int, _ watcher: Watcher, to cursor: Int64, _ encoder: EventEncoder, _ reserve: Reserve
     ) {
@@ -222,14 +228,14 @@ extension WatchHub {
         place(number)
     }
 
-    /// Requests changes from the store, for all watches that need them.
+    /// Requests older changes from the store, for all watches that wait for them.
     ///
-    /// Every second read begins at the lowest cursor. That read takes along each watch whose cursor it passes, so that
-    /// any number of watches cost two passes over the history at most. The other reads are for the watch that has
-    /// waited longest, which therefore need not wait for a watch that is far behind it.
+    /// Every second read begins at the lowest revision that any watch needs. That read also serves each watch whose
+    /// revision it passes, so any number of watches cost at most two passes over the history. The other reads are for
+    /// the watch that has waited longest, so that it need not wait for a watch that is far behind it.
     ///
-    /// Each answer costs a visit to every waiting watch. So an answer has only the keys that those watches want, and it
-    /// covers more of the history the more watches wait. Otherwise the cost would be the number of watches times the
+    /// Handling an answer visits every waiting watch. So an answer has only the keys that those watches want, and it
+    /// covers more of the history when more watches wait. Otherwise the cost would be the number of watches times the
     /// length of the history.
     private mutating func readStore() {
         guard readingFrom == nil, history == nil, !unread.isEmpty else { return }
@@ -243,7 +249,7 @@ extension WatchHub {
         }
         readingFrom = cursor
         let scale: Int = min(1 + waiting.count / Self.watchesPerReadSize, Self.largestReadScale)
-        // Events beyond what the streams can buffer would be dropped, and read again once the streams have drained.
+        // Read no more than the waiting streams can buffer. Further events would be dropped, and read again later.
         let buffers: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
         let read: HistoryRead = HistoryRead(
             first: cursor, keys: KeyRangeSet(subjects.map(\.range)),
@@ -265,7 +271,7 @@ extension WatchHub {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }
         }
-        // `work(limit:reserve:)` delivers the batch in slices, because there may be many watches.
+        // Keep `batch` for `work(limit:reserve:)`, which delivers it in steps because there may be many watches.
         if lagging.isEmpty { readStore() } else { history = (EventRun(batch), lagging.endPosition) }
     }
 

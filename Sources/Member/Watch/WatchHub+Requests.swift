@@ -7,8 +7,8 @@ extension WatchHub {
     /// Handles a client's request. Its response may have to wait for an answer of the member.
     public mutating func receive(_ request: WatchRequest, on stream: Int) {
         guard streams[stream] != nil else { preconditionFailure("stream \(stream) is not open") }
-        // A hub without watches is not notified of auth changes, so authentication may have been switched off since the
-        // stream's last watch. Forget the stream's user.
+        // Forget the user of a stream without watches. Auth changes are announced only while there are watches, so
+        // authentication may have been switched off unnoticed.
         if streams[stream].map({ $0.watchers.isEmpty && $0.requests.count == 0 }) == true {
             streams[stream]?.reader = .anonymous
         }
@@ -18,7 +18,8 @@ extension WatchHub {
             feedRequest = ask(stream, description.subject.range, hasPrevious: description.subject.hasPrevious)
         case .progress: feedRequest = ask(stream, nil, hasPrevious: false)
         case .cancel(let id):
-            // Without watches no changes are published, and the log may end before the store's revision.
+            // To cancel a watch that a compaction has ended, ask the member for the current revision. No changes arrive
+            // while there are no watches, so `log.last` may be stale.
             if streams[stream]?.compacted.contains(id) ?? false { feedRequest = ask(stream, nil, hasPrevious: false) }
         }
         streams[stream]?.requests.append(.init(request: request, feedRequest: feedRequest, answer: nil))
@@ -45,9 +46,9 @@ extension WatchHub {
         leaveIfUnwatched()
     }
 
-    /// Restarts the log at the revision after which the member publishes changes, if there is a gap. A gap arises when
-    /// the last watch was closed with its stream and a new watch was created later, because the changes in between are
-    /// not published.
+    /// Restarts `log`, the recent changes in memory, after revision `published` if it has missed changes. That happens
+    /// when the last watch was closed with its stream and a new watch was created later: the member sends no changes in
+    /// between.
     private mutating func follow(from published: Int64) {
         let former = log.last
         guard !isSubscribed || published > former else { return }
@@ -176,8 +177,9 @@ extension WatchHub {
         }
     }
 
-    /// Answers progress requests after the changes that the member had at that time have been published. As in etcd
-    /// there is no answer if a watch is unsynced or waits for a later revision, or if the stream has no watch.
+    /// Answers each client's progress request once the changes up to the revision at the time of that request have
+    /// arrived. As in etcd, a stream gets no answer if it has no watch, or if one of its watches is behind or starts at
+    /// a future revision.
     mutating func notifyAwaitedProgress() {
         if awaitingProgress.isEmpty { return }
         var waiting: [Int] = []

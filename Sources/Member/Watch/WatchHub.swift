@@ -2,8 +2,8 @@ internal import Base
 public import MartletEtcdProto
 public import MartletMVCC
 
-/// The watches of the streams that one owner serves, as a pure state machine. Its inputs are changes of the store and
-/// requests of clients; its outputs are responses and requests to the member.
+/// The watches of the streams that one event loop serves, as a pure state machine. Its inputs are changes of the store
+/// and requests of clients; its outputs are responses and requests to the member.
 ///
 /// All changes form one log, ordered by revision, and each watch has a cursor: the next revision that it needs. A watch
 /// whose cursor is at the end of the log is *synced*: it receives new changes immediately. Any other one is *unsynced*
@@ -18,9 +18,9 @@ public import MartletMVCC
 /// // hub.takeOutput { stream, output in … }
 /// ```
 ///
-/// Invariants: (1) every watch is in one place: among the synced watches of its group, the future ones, those that
-/// catch up (`lagging`), those that wait for the store (`unread`), or parked at its stream; (2) a synced watch's cursor
-/// is `log.last + 1`; (3) all matching changes below a watch's cursor have been passed to its stream.
+/// Invariants: (1) every watch is in exactly one of `future`, `lagging`, `unread`, its stream's `parked` and the
+/// `synced` list of its group of identical watches; (2) a synced watch's cursor is `log.last + 1`; (3) all matching
+/// changes below a watch's cursor have been passed to its stream.
 public struct WatchHub: Sendable {
     var limits: WatchLimits
     /// The cluster ID, member ID and term for every response. The revision is filled in for each response.
@@ -32,12 +32,12 @@ public struct WatchHub: Sendable {
     var freeStreams: [Int] = []
     var watchers: [Watcher?] = []
     var freeWatchers: [Int] = []
-    /// The groups of watches that have the same subject, indexed by group number.
+    /// The groups of watches that have the same key range and options, indexed by group number.
     var groups: [WatchGroup] = []
     var freeGroups: [Int] = []
     var groupNumbers: [WatchSubject: Int] = [:]
     var index = RangeIndex()
-    /// Watches whose cursors are beyond the log's end, ordered by cursor.
+    /// Watches that start at a revision that has not been reached yet, ordered by that revision.
     var future = IndexedPriorityQueue<Int64>()
     /// Watches that catch up, in the order in which they are served.
     var lagging = WatcherQueue()
@@ -45,12 +45,14 @@ public struct WatchHub: Sendable {
     var unread = WatcherQueue()
     /// The first revision of the store read in progress.
     var readingFrom: Int64?
-    /// Whether the last store read began at the lowest cursor, and not at that of the watch that had waited longest.
+    /// Whether the last read of older changes began at the lowest revision that any watch needs. Every other read is
+    /// for the watch that has waited longest.
     var readsForLowestCursor: Bool = false
-    /// The result of the last store read, kept until all watches that waited for it have been served.
+    /// The older changes that were last read from the store, kept until all watches that waited for them have been
+    /// served.
     var history: (run: EventRun, endPosition: Int)?
     var held: HeldBatches = HeldBatches()
-    /// Whether this hub is subscribed to the member's changes.
+    /// Whether the member currently sends the store's new changes to this `WatchHub`.
     var isSubscribed = false
     /// The number of waiting requests of all streams.
     var waitingRequests = 0
@@ -64,7 +66,7 @@ public struct WatchHub: Sendable {
     var streamsWithOutput: [Int] = []
     /// Streams that wait for a progress notification.
     var awaitingProgress: [Int] = []
-    /// Groups with matching events in the batch that is being published.
+    /// The groups of identical watches that match an event in the new changes that are being delivered.
     var touched: [Int] = []
     /// The number of events sent, counted once for each watch that received them.
     public internal(set) var eventsSent: UInt64 = 0
@@ -84,7 +86,7 @@ public struct WatchHub: Sendable {
     /// Whether ``work(limit:reserve:)`` or ``takeFailures()`` has work.
     public var hasWork: Bool { !lagging.isEmpty || history != nil || !revoked.isEmpty }
 
-    /// Sets how many unsent bytes each stream may have in memory. The owner lowers this limit when memory is scarce.
+    /// Sets how many unsent bytes each stream may have in memory. The caller lowers this limit when memory is scarce.
     public mutating func setUnsentByteLimit(_ bytes: Int) {
         limits.unsentBytes = bytes
         limits.responseBytes = bytes / 4
@@ -118,16 +120,17 @@ public struct WatchHub: Sendable {
         leaveIfUnwatched()
     }
 
-    /// Reports that all output of a stream has been sent, so that its next part or its parked watches follow.
-    /// - Returns: whether the stream was blocked or took no requests; otherwise nothing has changed.
+    /// Reports that all output of a stream has been sent. The stream then continues with the next part of a large
+    /// response, or with the watches that were paused because it was full.
+    /// - Returns: whether the stream was blocked or accepted no requests; otherwise nothing has changed.
     @discardableResult
     public mutating func drained(_ stream: Int) -> Bool {
-        // The limit on unsent bytes may have grown since the watches were parked, so parked watches count as blocked
-        // too.
+        // A stream with paused (`parked`) watches counts as blocked even if it is below its limit on unsent bytes,
+        // because that limit may have grown since they were paused.
         guard let isBlocked = streams[stream].map({ $0.isBlocked(limits) || !$0.parked.isEmpty }) else { return false }
         let tookRequests: Bool = takesRequests(stream)
         streams[stream]?.unsentBytes = 0
-        // Answers that wait behind a long response have not been sent.
+        // While a large response is being sent in parts, the answers queued behind it are still unsent.
         if streams[stream]?.longResponse == nil {
             streams[stream]?.unsentAnswers = 0
         } else if streams[stream]?.hasOutput == false {
@@ -138,8 +141,8 @@ public struct WatchHub: Sendable {
         return true
     }
 
-    /// A function that asks the owner to reserve memory for a response with events, and returns whether it did. After a
-    /// refusal the stream's watches make no progress until ``resume(_:)`` is called.
+    /// A function that tries to reserve memory for a stream's response with events, and returns whether it succeeded.
+    /// After a refusal the stream's watches make no progress until ``resume(_:)`` is called.
     public typealias Reserve = (_ bytes: Int, _ stream: Int) -> Bool
 
     /// Resumes the watches of a stream, after memory has become available for the response that `Reserve` refused.
@@ -148,13 +151,14 @@ public struct WatchHub: Sendable {
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 
-    /// Returns the memory that a stream needs for the rest of a long response: the next part, and the batches that are
-    /// charged to the stream.
+    /// Returns the memory that a stream needs to finish a large response that is sent in parts. It covers the next
+    /// part, and the unencoded changes that are charged to this stream.
     public func heldBytes(of stream: Int) -> Int {
         streams[stream]?.longResponse.map { $0.outputBytes(limits) + held.bytes(paidBy: stream) } ?? 0
     }
 
-    /// Returns and clears the streams whose ``heldBytes(of:)`` have grown without output.
+    /// Returns and clears the streams whose ``heldBytes(of:)`` have grown although they got no output. They are now
+    /// charged for shared changes that another stream has finished with.
     public mutating func takeNewPayers() -> [Int] { held.takeNewPayers() }
 
     mutating func appendNextPart(of stream: Int) {
@@ -195,8 +199,8 @@ public struct WatchHub: Sendable {
 
     // MARK: Places of watches
 
-    /// Puts a watch into the place that its cursor calls for: future, parked, synced or lagging. The watch must not be
-    /// in any place yet.
+    /// Files a watch according to the next revision that it needs: in `future`, in `lagging`, among its group's
+    /// up-to-date watches, or in `parked` if its stream is blocked. The watch must not be in any of these yet.
     mutating func place(_ number: Int) {
         guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
         if watcher.cursor > log.last + 1 {
@@ -220,7 +224,7 @@ public struct WatchHub: Sendable {
         groups[group].synced.append(number)
     }
 
-    /// Removes a watch from the synced ones of its group. O(1).
+    /// Removes a watch from the up-to-date watches in its group of identical watches. O(1).
     mutating func leaveGroup(_ number: Int) {
         guard let watcher = watchers[number], case .synced(let position) = watcher.place else { return }
         let last = groups[watcher.group].synced.removeLast()
@@ -249,7 +253,8 @@ public struct WatchHub: Sendable {
         freeWatchers.append(number)
     }
 
-    /// Finds or creates the group of a subject and counts one more user.
+    /// Returns the number of the group of watches with this key range and these options, and counts one more watch in
+    /// it. Creates the group if there is none.
     mutating func takeGroup(_ subject: WatchSubject) -> Int {
         let number: Int
         if let known = groupNumbers[subject] {
@@ -297,14 +302,15 @@ public struct WatchOutput: Sendable {
     public let remainingBytes: Int
 }
 
-/// The limits for the watches of one owner.
+/// The limits for the watches of one event loop.
 public struct WatchLimits: Sendable {
     /// The number of bytes of the newest changes that are kept for watches that are slightly behind.
     public var logBytes = 8 << 20
-    /// The number of unsent bytes of a stream above which its watches are parked. It is also the size of a piece of a
-    /// long message, and of a read from the store for few watches.
+    /// A stream's watches are paused while it has more unsent bytes than this. It is also the size of each piece of a
+    /// large message, and of a read of older changes when few watches wait.
     public var unsentBytes = 1 << 20
-    /// The maximum number of a stream's waiting requests, and also of its unsent answers.
+    /// The most requests that may wait on one watch stream. The same limit applies to its unsent responses without
+    /// events.
     public var queuedRequests = 1000
     /// The size in bytes from which a response is split into fragments, if the client allows it. etcd uses
     /// `--max-request-bytes` + 512 KiB.
@@ -312,7 +318,7 @@ public struct WatchLimits: Sendable {
     /// The size limit in bytes of one response to an unsynced watch. A revision is never split to meet it.
     public var responseBytes = 256 << 10
     #if DEBUG
-        /// An injected fault, for the tests of the watch checker.
+        /// An injected fault, to show that the tests' checks of watch histories detect it.
         package var fault: WatchFault?
     #endif
 

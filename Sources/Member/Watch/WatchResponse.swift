@@ -2,7 +2,7 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 
 /// Encodes `WatchResponse` messages. The fields that differ from watch to watch come last, so that everything before
-/// them is encoded once for a group. Protobuf readers accept fields in any order.
+/// them is encoded once for identical watches. Protobuf readers accept fields in any order.
 enum WatchResponse {
     private enum Field {
         static let watchID = 2

@@ -2,9 +2,10 @@ internal import Base
 internal import MartletAuth
 internal import MartletMVCC
 
-/// The state of one watch in a ``WatchHub``: its stream, its group, and how far it has received events.
+/// The state of one watch in a ``WatchHub``: its stream, its group of identical watches, and how far it has received
+/// events.
 struct Watcher: Sendable {
-    /// The collection of the hub in which a watch currently is; see invariant 1 of ``WatchHub``.
+    /// Which collection of its ``WatchHub`` holds a watch at the moment. A watch is in only one at a time.
     enum Place: Sendable {
         case none
         case synced(position: Int)
@@ -37,17 +38,18 @@ struct Watcher: Sendable {
     var group: Int { Int(groupNumber) }
 }
 
-/// The watches of one subject. The synced ones share their responses.
+/// The watches that have the same key range and options. Those that are up to date share their encoded responses.
 struct WatchGroup: Sendable {
     let subject: WatchSubject
-    /// The number of watches with this subject, whether synced or not.
+    /// The number of watches in this group, whether they are up to date or not.
     var users = 0
     var synced = SyncedWatchers()
-    /// The positions of the matching events in the batch that is being published.
+    /// While new changes are delivered: the indexes of the events that match this group's watches.
     var matches: [Int] = []
 }
 
-/// The numbers of a group's synced watches. The most common case, a single watch of a subject, needs no heap memory.
+/// The numbers of the up-to-date watches in a group of identical watches. The most common case, a single watch, needs
+/// no heap memory.
 ///
 /// Invariant: `rest` is empty if `single` is nil.
 struct SyncedWatchers: Sendable, RandomAccessCollection {
@@ -79,15 +81,15 @@ struct SyncedWatchers: Sendable, RandomAccessCollection {
 struct WatchStream: Sendable {
     /// Requests that wait for the member or for an earlier request, in order.
     var requests = PendingWatchRequests()
-    /// The hub's number for each watch of this stream, keyed by watch ID.
+    /// The index in `WatchHub.watchers` of each watch of this stream, keyed by watch ID.
     var watchers: [Int64: Int] = [:]
     /// IDs of watches that ended because of a compaction and that the client has not cancelled yet.
     var compacted: Set<Int64> = []
-    /// Watches that continue after the output has been sent.
+    /// The watches that are paused until this stream's pending output has been sent.
     var parked = WatcherQueue()
-    /// The number of bytes of output since the owner last reported that all output was sent.
+    /// The number of bytes of output since `WatchHub.drained` last reported that all output was sent.
     var unsentBytes = 0
-    /// The number of responses without events since the owner last reported that all output was sent.
+    /// The number of responses without events since `WatchHub.drained` last reported that all output was sent.
     var unsentAnswers: Int = 0
     /// The identity under which the client was last permitted to read its ranges; anonymous while authentication is
     /// off.
@@ -95,16 +97,17 @@ struct WatchStream: Sendable {
     /// Whether the client has lost its access. Such a stream has no watches, gets no more responses, and is about to be
     /// ended.
     var isRevoked: Bool = false
-    /// Whether the owner has refused to reserve memory for a response, and has not resumed the stream since.
+    /// Whether this stream is paused because no memory could be reserved for a response. `WatchHub.resume` ends the
+    /// pause.
     var awaitsMemory = false
-    /// Whether the owner can send a message in pieces.
+    /// Whether this stream's connection can send one gRPC message in several pieces.
     var takesPieces: Bool = false
     /// The revision at which a requested progress notification for the whole stream is sent.
     var awaitedProgress: Int64?
     private var bytes: [UInt8] = []
     private var messages: [Range<Int>] = []
-    /// A long response that is being sent, and the responses queued after it. They must wait, because etcd's client
-    /// drops the fragments that it has received if another response comes between them.
+    /// A large response that is being sent in parts, and the responses queued after it. The queued responses must wait,
+    /// because etcd's client drops the fragments that it has received if another response comes between them.
     private var unfinished: (response: LongResponse, behind: [[UInt8]])?
     private var nextID: Int64 = 0
 
@@ -124,8 +127,8 @@ struct WatchStream: Sendable {
         return nextID
     }
 
-    /// Appends a response.
-    /// - Returns: whether it is the first waiting response.
+    /// Appends a response to this stream's output.
+    /// - Returns: whether the output was empty before and now holds this response.
     mutating func append(_ encode: (inout [UInt8]) -> Void) -> Bool {
         if unfinished != nil {
             var response: [UInt8] = []
@@ -140,14 +143,15 @@ struct WatchStream: Sendable {
         return messages.count == 1
     }
 
-    /// Begins a long response, whose output ``appendNextPart(_:)`` makes.
+    /// Begins a large response that is sent in parts. ``appendNextPart(_:)`` produces each part.
     mutating func begin(_ response: LongResponse) {
         precondition(unfinished == nil, "the parts of two responses would mix")
         unfinished = (response, [])
     }
 
-    /// Appends the next part of the long response. After the last part, also appends the responses that were queued.
-    /// - Returns: whether it is the first waiting output.
+    /// Appends the next part of the large response in progress to this stream's output. After the last part, also
+    /// appends the responses that were queued behind it.
+    /// - Returns: whether this part is the first output that waits to be sent.
     mutating func appendNextPart(_ limits: WatchLimits) -> Bool {
         guard var rest = unfinished.take() else { return false }
         let isFirst: Bool = append { rest.response.appendNext(to: &$0, limits) }
@@ -185,7 +189,8 @@ struct PendingWatchRequests: Sendable {
     var count: Int { items.count - head }
     var first: PendingRequest? { head < items.count ? items[head] : nil }
 
-    /// The ranges of the watches that the member has permitted, and that wait behind another request.
+    /// The key ranges of the requested watches that have passed the permission check, but still wait behind an earlier
+    /// request.
     var permittedRanges: [KeyRange] {
         items[head...].compactMap { pending in
             guard case .create(let description) = pending.request, case .revision? = pending.answer else { return nil }
@@ -209,9 +214,9 @@ struct PendingWatchRequests: Sendable {
         }
     }
 
-    /// Stores the answer to a request to the member. The member answers in order, so the waiting request is near the
-    /// front.
-    /// - Returns: false if no request waits for it.
+    /// Stores the member's answer with the client request that waits for it. The member answers in order, so that
+    /// request is near the front of the queue.
+    /// - Returns: false if no client request waits for this answer.
     mutating func note(_ answer: FeedResponse, to feedRequest: UInt64) -> Bool {
         guard let position = items[head...].firstIndex(where: { $0.feedRequest == feedRequest }) else { return false }
         items[position].answer = answer
@@ -219,7 +224,7 @@ struct PendingWatchRequests: Sendable {
     }
 }
 
-/// A queue of watch numbers. O(1) for each change.
+/// A queue of watches, each given as its index in `WatchHub.watchers`. O(1) for each change.
 ///
 /// Invariant: `items[head]` is a watch, or the queue is empty.
 struct WatcherQueue: Sendable {
@@ -279,13 +284,15 @@ struct WatcherQueue: Sendable {
     }
 }
 
-/// Finds the groups that watch a key.
+/// Finds the groups of identical watches whose key or key range matches a given key.
 ///
 /// Invariant: a key in `others` is in `keys`.
 struct RangeIndex: Sendable {
-    /// The first group of each key that is watched as a single key; usually the only one.
+    /// For each key that is watched on its own, not as a range: the number of its first group of watches. Usually there
+    /// is no other.
     private var keys: [[UInt8]: Int] = [:]
-    /// Further groups that watch the same key with other options.
+    /// For a key that is watched with several sets of options: the numbers of the groups of watches beyond the one in
+    /// `keys`.
     private var others: [[UInt8]: [Int]] = [:]
     private var ranges = IntervalTree()
 
@@ -309,7 +316,8 @@ struct RangeIndex: Sendable {
         if others[range.start]?.isEmpty ?? false { others[range.start] = nil }
     }
 
-    /// Calls `body` for each group that watches `key`. Takes O(log ranges + groups found), expected.
+    /// Calls `body` with the number of each group of watches that covers `key`. Takes O(log ranges + groups found),
+    /// expected.
     func forEachGroup(of key: ArraySlice<UInt8>, _ body: (Int) -> Void) {
         if !keys.isEmpty {
             let key = Array(key)

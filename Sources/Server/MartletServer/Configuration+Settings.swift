@@ -11,7 +11,7 @@ extension EmbeddedMember.Configuration {
             try addresses.map { $0.hasAnyPort ? try Address(reserving: $0.url) : $0 }
         }
         var bound: Self = self
-        // A member that `cluster` lists listens at its listed address, unless `peerAddresses` names a specific port.
+        // If `cluster` has an address for this member, listen there, unless `peerAddresses` names a specific port.
         if let listed = cluster.members[name], peerAddresses.allSatisfy(\.hasAnyPort) { bound.peerAddresses = [listed] }
         bound.clientAddresses = try chosen(clientAddresses)
         bound.peerAddresses = try chosen(bound.peerAddresses)

@@ -15,9 +15,9 @@ extension EmbeddedMember {
         public var clientAddresses: [Address] = ["http://127.0.0.1:0"]
         /// The addresses that the member advertises to clients; nil for ``clientAddresses``.
         public var advertisedClientAddresses: [Address]?
-        /// Where the member listens for other members. With port 0, a member that ``cluster`` lists listens at its
-        /// listed address. The cluster keeps the addresses of the first start, so a free port suits only a member that
-        /// stays alone.
+        /// Where the member listens for other members. With port 0 it uses its address in ``cluster`` if it has one,
+        /// and otherwise a free port. A free port suits only a member that stays alone, because the cluster keeps the
+        /// addresses of the first start.
         public var peerAddresses: [Address] = ["http://127.0.0.1:0"]
         /// The addresses that the member advertises to other members; nil for its entry in ``cluster``, or else
         /// ``peerAddresses``.

@@ -7,7 +7,8 @@ package struct ConnectionBudget: Equatable, Sendable {
     package static let reservedFiles = 150
     /// The minimum number of connections with which a member can work.
     static let fewestConnections = 16
-    /// Peers get one in this many connections. They get at least ``fewestForPeers``, if twice that number is available.
+    /// One in this many connections is reserved for peers. Peers get at least ``fewestForPeers`` connections, if twice
+    /// that number is available.
     private static let peerShare = 8
     private static let fewestForPeers = 32
 

@@ -21,10 +21,10 @@ struct ForcedStart {
         marker = dataDirectory + "/member/forced-new-cluster"
     }
 
-    /// Refuses a second forced start in a row if a member that has joined since the first is running. If none is
-    /// running, the start continues, because automation recovers from the loss of a second member in that way. Blocks
-    /// until the members have answered or timed out.
-    /// - Parameter others: the members that this start would remove. The last forced start has removed all older ones.
+    /// Refuses a second start in a row with `--force-new-cluster` if it would remove a running member. If none of the
+    /// other members runs, the start continues, because automation recovers from the loss of a second member in that
+    /// way. Blocks until the members have answered or timed out.
+    /// - Parameter others: the members that this start would remove. All of them have joined since the last start.
     func check(_ others: [ClusterMember], in cluster: ClusterID, asking directory: ClusterDirectory) throws(MemberError)
     {
         guard (try? disk.exists(marker)) == true else { return }
@@ -46,7 +46,8 @@ struct ForcedStart {
             """)
     }
 
-    /// Records whether this start had the flag. If the marker cannot be written, the next start skips its check.
+    /// Records in a marker file whether this start had `--force-new-cluster`. If the file cannot be written, the next
+    /// start does not notice that the flag is repeated.
     func record() {
         guard isForced else {
             try? disk.remove(marker)

@@ -19,16 +19,17 @@ struct InitialCheck {
         self.logger = logger
     }
 
-    /// Runs the check.
-    /// - Throws: if the data differ. With resynchronisation enabled the member instead starts in quarantine if a
-    ///   majority confirms the state divergence.
+    /// Compares the hash of this member's data with the hashes of its peers.
+    /// - Throws: if the data differ. With `--resync-corrupt-member`, a member that a majority proves wrong starts
+    ///   instead, but serves no clients.
     func run(_ member: BootstrappedMember) async throws {
         let id = member.memberID
         logger.info("starting initial corruption check", metadata: ["local-member-id": "\(id)"])
         let start: ContinuousClock.Instant = .now
         let own = try member.hash()
-        // A running peer hashes as much data as this member did, while it also serves clients, so it gets a long
-        // timeout. A probe with the short timeout comes first, so that a hung peer does not delay the start that long.
+        // Hash requests get a long timeout, because a peer hashes as much data as this member did while it also serves
+        // clients. Each peer is first probed with a short timeout, so that a hung peer does not delay the start that
+        // long.
         let probing: ClusterDirectory = directory(settings.requestTimeout)
         let hashing: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
         let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { [cluster = member.clusterID] group in

@@ -10,12 +10,12 @@ internal import Platform
 internal import SwiftProtobuf
 
 /// Implements `--initial-root-password-file`: a member sets root's password and enables authentication before it
-/// listens for clients. Each member with the flag proposes the same ordinary entries, and those of the first member
-/// take effect.
+/// listens for clients. Each member with the flag proposes the same ordinary auth requests, and the first to be
+/// committed take effect.
 ///
 /// A member changes nothing if it joined an existing cluster, or has ever seen authentication enabled, because the
-/// current setting is then an operator's decision. A marker file in the member's directory records each of these two
-/// facts, with or without the flag.
+/// current setting is then an operator's decision. Both conditions are recorded as marker files in the member's
+/// directory, even when the flag is not set.
 struct InitialRoot {
     /// The longest password in bytes. bcrypt ignores any further bytes.
     private static let longestPassword: Int = 72
@@ -41,8 +41,8 @@ struct InitialRoot {
         if try !settings.hasLog(on: disk) { hashedPassword = try hashPassword() }
     }
 
-    /// Writes the marker file if this member joins an existing cluster. Call this after the member has opened its data
-    /// directory.
+    /// Creates the file `joined` if this member joins an existing cluster, so that later starts leave root's password
+    /// alone. Call this after the member has opened its data directory.
     static func recordJoin(_ settings: MemberConfiguration) throws {
         if settings.joining != nil { try LinuxDisk().createMarker(joinMarker(of: settings)) }
     }
@@ -86,7 +86,8 @@ struct InitialRoot {
             do {
                 if try await performNextStep(member) { return true }
             } catch  where error is EtcdError || error is ValueError {
-                // Another member may have performed this step first. The next attempt sees its result.
+                // Retry after an error. Another member may have made the same change first, which the next attempt will
+                // see.
                 if lastWarning.duration(to: .now) > .seconds(5) {
                     lastWarning = .now
                     let need: String = error is ValueError ? "root's password" : "a quorum"
@@ -125,7 +126,8 @@ struct InitialRoot {
     ) async throws -> (kind: AuthOperation.Change, request: any Message) {
         let hash: String = try hashedPassword ?? hashPassword()
         hashedPassword = hash
-        // etcd 3.4 reads only the clear text of an entry. Without it, root's password would be empty at such a member.
+        // In a 3.4 cluster, send the password in clear text too. etcd 3.4 ignores the hash, and would give root an
+        // empty password.
         let clear: String =
             known.clusterVersion.hasPrefix("3.4.") ? String(decoding: try Self.password(in: path), as: UTF8.self) : ""
         guard hasRoot else {

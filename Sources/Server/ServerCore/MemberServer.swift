@@ -200,7 +200,7 @@ package struct MemberServer: Sendable {
     /// descriptors of a loop.
     private static func makeGroup(loops: Int) throws -> MultiThreadedEventLoopGroup {
         try makingGroup.withLock { _ in
-            // The extra 16 descriptors are headroom for files that other threads open meanwhile.
+            // Require three descriptors for each event loop, and 16 more for files that other threads open meanwhile.
             let open = ProcessStatistics.current().openDescriptors
             let limit = OpenFileLimit.current
             let needed: Int = open + 3 * loops + 16

@@ -205,7 +205,8 @@ extension ServerConfiguration {
     /// has bounded the values.
     package var member: MemberConfiguration {
         var member = MemberConfiguration()
-        // Ranges with fewer rows are not handed to another thread, because waking it costs more than reading them.
+        // A range request with fewer rows than this is not handed to another thread, because waking the thread costs
+        // more than reading the rows.
         member.plannedRangeRows = 64
         member.clientMemoryBytes = clientServer.memoryLimit
         member.maxWaitingRequests = ClientLimits.Budget(bytes: member.clientMemoryBytes).requests

@@ -98,8 +98,8 @@ struct MemberTLS {
         }
     }
 
-    /// The ALPN protocols of the peer URLs. Members offer none, and other clients must not negotiate HTTP/2, which etcd
-    /// does not serve at peer URLs.
+    /// The ALPN protocols that the peer listeners accept. Members offer none when they connect. Other clients must not
+    /// negotiate HTTP/2, because etcd does not serve it at peer URLs.
     private static let peerProtocols = ["http/1.1"]
 
     /// The settings with a self-signed certificate if the flags request one.
@@ -191,8 +191,8 @@ extension ServerConfiguration {
         settings.trustedCAFile = options.trustedCAFile
         settings.demandsClientCertificates = options.clientCertAuth
         settings.revocationListFile = options.crlFile
-        // As in etcd, plain auto TLS ignores the allowed names. Anybody can self-sign a certificate with any name, and
-        // the generated certificates have none of the listed names.
+        // As in etcd, the allowed certificate names are ignored if auto TLS is the only TLS setting. Anybody can
+        // self-sign a certificate with any name, and the generated certificates have none of the allowed names.
         if !options.autoTLS || options.hasCertificate || options.clientCertAuth || !options.trustedCAFile.isEmpty {
             settings.allowedCommonNames = options.allowedCNs
             settings.allowedHostNames = options.allowedHostnames

@@ -16,12 +16,12 @@ package struct FeatureGates: Sendable, Equatable {
         /// Whether the gate is in beta, and therefore enabled by default.
         var isBeta: Bool { self == .fastLeaseKeepAlive || self == .sharedTransactionBuffer }
 
-        /// The effect of the gate in Martlet.
+        /// Whether a feature gate acts in Martlet as it does in etcd, or has no effect.
         enum Effect { case asInEtcd, none }
 
-        /// The effect of this gate. Gates that tune etcd's internals have none, because Martlet renews leases without
-        /// waiting for the log, revokes them regardless of the number of waiting requests, has no shared buffer, and
-        /// serves clients during a defragmentation.
+        /// The effect of this gate. Gates that tune etcd's internals have none, because Martlet does not need them. It
+        /// renews leases without waiting for the log, and revokes them however many requests wait. It has no shared
+        /// transaction buffer, and serves clients during a defragmentation.
         var effect: Effect {
             switch self {
             case .compactHashCheck, .initialCorruptCheck, .leaseCheckpoint, .leaseCheckpointPersist,

@@ -26,7 +26,7 @@ extension ServerConfiguration {
         warningUnaryRequestDuration == .zero ? .milliseconds(300) : warningUnaryRequestDuration
     }
 
-    /// The configuration of the client server, derived from the flags. The integer conversions cannot overflow, because
+    /// The settings for serving clients, derived from the flags. The integer conversions cannot overflow, because
     /// validation has bounded the values.
     var clientServer: ClientServer.Configuration {
         var client = ClientServer.Configuration()

@@ -122,7 +122,8 @@ extension ServerConfiguration {
             }
             // In revision mode, etcd reads a duration's nanoseconds as a number of revisions.
             guard isPeriodic else { return period == .zero ? nil : .revisions(period.inNanoseconds) }
-            // The compactor counts in tenths of the period, and runs only once a tick.
+            // Raise the period to at least 1 ms. Automatic compaction counts in tenths of the period, and runs only
+            // once per raft tick.
             return period == .zero ? nil : .period(max(period, .milliseconds(1)))
         }
     }

@@ -1,7 +1,7 @@
 package import Base
 package import Logging
 
-/// The operations that discovery requires of the service.
+/// The operations that finding the initial members requires of a discovery service.
 package protocol DiscoveryService: Sendable {
     /// Returns the row at `key`, or with `isPrefix` the rows of all keys that begin with `key`.
     func rows(_ key: String, isPrefix: Bool) async throws(DiscoveryFailure) -> [DiscoveryRegistry.Row]
@@ -37,7 +37,8 @@ package struct ClusterDiscovery: Sendable {
         var members: [DiscoveryRegistry.Row]
     }
 
-    /// Registers the member with an ID, unless the cluster is full without it, and waits for the others.
+    /// Registers the member `id` with the discovery service, and waits until all initial members have registered. Fails
+    /// if other members have already filled the cluster.
     /// - Parameter value: the member's peer URLs, as `name=URL,name=URL`.
     /// - Returns: the initial members in order of registration.
     /// - Throws: `DiscoveryFailure`, or what `sleep` throws.
@@ -70,7 +71,8 @@ package struct ClusterDiscovery: Sendable {
         return try registry.initialCluster(cluster.members, size: cluster.size)
     }
 
-    /// Reads the registered members and checks that the member is among the first ones or can still register.
+    /// Reads the registered members from the discovery service. Fails if other members have filled the cluster without
+    /// `id`.
     private func readCluster(for id: MemberID) async throws -> Cluster {
         try await retrying("cluster status check") { () throws(DiscoveryFailure) in
             let size = try registry.size(try await service.rows(registry.sizeKey, isPrefix: false).first?.value)

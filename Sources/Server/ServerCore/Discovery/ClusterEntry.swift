@@ -93,7 +93,8 @@ struct ClusterEntry {
         let directory = ClusterDirectory(
             eventLoop: eventLoop, timeout: Self.bootstrapTimeout, tls: tls, source: try configuration.peerSource)
         guard let cluster = await directory.cluster(at: otherURLs(settings)) else { return }
-        // Comparing only URLs is not enough: they may belong to a member of another cluster that this one replaces.
+        // Look for this member in the running cluster by its ID. Its URLs are not enough, because they may belong to a
+        // member of an older cluster that the new one replaces.
         let id = try settings.initialMemberID()
         if let member = cluster.members.first(where: { $0.id == id }), !member.clientURLs.isEmpty {
             throw ValueError("member \(id) has already been bootstrapped")

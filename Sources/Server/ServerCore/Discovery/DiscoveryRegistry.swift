@@ -2,10 +2,11 @@ package import Base
 internal import MartletMemberCore
 internal import MartletMemberRuntime
 
-/// The data of a discovery service about one cluster that is being bootstrapped, in the layout of etcd 3.6: the number
-/// of members under `/_etcd/registry/<token>/_config/size`, and under `/_etcd/registry/<token>/members/<ID>` each
+/// The keys that a discovery service holds for one cluster that is being bootstrapped, in the layout of etcd 3.6. See
+/// docs/operating/cluster.md.
+///
+/// `/_etcd/registry/<token>/_config/size` holds the number of members. `/_etcd/registry/<token>/members/<ID>` holds one
 /// member's `name=URL,name=URL`. The members with the lowest create revisions form the cluster.
-/// docs/operating/cluster.md
 package struct DiscoveryRegistry: Sendable {
     /// A key-value pair of the discovery service.
     package struct Row: Sendable, Equatable {
@@ -63,7 +64,7 @@ package struct DiscoveryRegistry: Sendable {
         return (members.sorted { ($0.createRevision, $0.key) < ($1.createRevision, $1.key) }, strays)
     }
 
-    /// Checks that a member is among the first `size`, or can still become one of them.
+    /// Checks that member `id` is among the first `size` registered members, or that fewer than `size` have registered.
     package func checkPlace(of id: MemberID, among members: [Row], size: Int) throws(DiscoveryFailure) {
         let first = members.prefix(size)
         guard first.count < size || first.contains(where: { $0.key == memberKey(id) }) else { throw .clusterIsFull }

@@ -2,9 +2,9 @@ package import Base
 package import MartletPlatformLinux
 
 /// Finds the initial members by DNS SRV records for `--discovery-srv`. `_etcd-server-ssl._tcp.<domain>` lists the
-/// members with TLS, and `_etcd-server._tcp.<domain>` those without. This member is the record whose address and port
-/// match an advertised peer URL. The others get numbers as names until they publish their own. See
-/// docs/operating/cluster.md.
+/// members with TLS, and `_etcd-server._tcp.<domain>` those without. This member recognises its own record by the
+/// address and port of an advertised peer URL. The other members are named by numbers until they publish their names.
+/// See docs/operating/cluster.md.
 package struct ServiceRecordDiscovery: Sendable {
     package typealias Records = @Sendable (String) throws(NameServiceError) -> [ServiceRecord]
     package typealias Address = @Sendable (String) throws(NameServiceError) -> String

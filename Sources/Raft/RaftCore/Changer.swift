@@ -40,8 +40,8 @@ package struct Changer: Sendable {
     /// The last index of the log, where the probing of new members starts.
     package var lastIndex: LogIndex
 
-    /// Whether a simple change may affect several voters, which is unsafe. Only the injected fault
-    /// `SeededFault.changeManyVotersAtOnce` sets it.
+    /// Whether a change without a joint configuration may affect several voters, which is unsafe. Only tests set this,
+    /// by injecting `SeededFault.changeManyVotersAtOnce`.
     var allowsManyVoters = false
 
     package init(tracker: Tracker, lastIndex: LogIndex) {

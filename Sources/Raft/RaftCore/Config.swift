@@ -20,7 +20,8 @@ public struct Config: Sendable {
     public var heartbeatTicks: Int
     /// On a restart, the index up to which the application has already applied the log.
     public var applied: LogIndex = .zero
-    /// Whether `Ready` contains append and apply work that is acknowledged separately, instead of by `advance(_:)`.
+    /// Whether the application writes and applies entries asynchronously. If so, it reports each write and each applied
+    /// batch separately, instead of calling `advance(_:)` for a whole `Ready`.
     public var asyncStorageWrites = false
     /// The limit on encoded bytes of entries in one append message, which has at least one entry. Zero means one entry
     /// per message.
@@ -36,29 +37,30 @@ public struct Config: Sendable {
     public var maxInflightBytes: UInt64 = 0
     /// Whether a leader steps down when no quorum has responded for an election timeout.
     public var checkQuorum = false
-    /// Whether a leader checks its quorum at every tick. It then steps down one election timeout after a quorum last
-    /// responded, and asks another voter to start an election. A new leader waits two election timeouts for the first
-    /// responses. If this is false, a leader checks once per election timeout, and so steps down after one to two
-    /// timeouts. Requires `checkQuorum`.
+    /// Whether a leader checks its quorum at every tick. Requires `checkQuorum`.
+    ///
+    /// If true, the leader steps down one election timeout after a quorum last responded, and asks another voter to
+    /// campaign. A new leader waits two timeouts for its first responses. If false, the leader checks once per election
+    /// timeout, and so steps down after one to two timeouts.
     public var checksQuorumEachTick = false
     /// Whether followers that lose their leader campaign in a fixed order (`ElectionOrder`) instead of after random
     /// times. After a failed campaign, and without a former leader, the time is random in any case.
     public var ordersCampaigns = false
-    /// Whether `checksQuorumEachTick` and `ordersCampaigns` wait half an election timeout longer. Without this delay
-    /// they act after about one election timeout, when random timers only begin to expire, so every pause of that
-    /// length causes an election.
+    /// Whether to wait an extra half election timeout before a leader steps down (`checksQuorumEachTick`) or a follower
+    /// campaigns (`ordersCampaigns`). Without the extra wait, every pause of one election timeout causes an election.
+    /// Random timers seldom expire that early.
     public var outlastsShortPauses: Bool = false
-    /// Whether a leader retries an unanswered probe without its entries when the peer responds to a heartbeat.
-    /// Otherwise each heartbeat response makes the leader resend all entries of the probe, up to `maxSizePerMessage`,
-    /// which floods a peer that comes back and responds to all queued heartbeats.
+    /// Whether a leader leaves out the entries when it repeats an unanswered probe (an append that looks for the peer's
+    /// match index). Each heartbeat response triggers such a repeat. With entries, up to `maxSizePerMessage` each time,
+    /// the repeats would flood a peer that comes back and answers all its queued heartbeats.
     public var repeatsProbesEmpty = false
-    /// Whether a follower leaves out the response to an append that only raises its commit index, if it has
-    /// acknowledged that append's index before. A leader that lacks the first response sends the append again, and gets
-    /// an answer.
+    /// Whether a follower avoids acknowledging the same index twice. If so, it does not answer an append that only
+    /// raises the commit index and whose own index is already acknowledged. If the first acknowledgement was lost, the
+    /// leader repeats the append and then gets an answer.
     public var omitsRepeatedAcknowledgements: Bool = false
-    /// Whether a leader answers a peer's read request without a round of heartbeats if the leader and that peer form a
-    /// quorum, as in a cluster of three. The peer ignores a response from a past term, so its acceptance of the
-    /// response proves what a heartbeat would. No clock is involved.
+    /// Whether a leader skips the heartbeat round for a follower's read request when the two form a quorum, as in a
+    /// cluster of three. This is safe because the follower ignores responses from past terms: by accepting the
+    /// response, it confirms the leader just as a heartbeat would. No clock is involved.
     public var countsReaderForQuorum: Bool = false
     /// Whether a node requests pre-votes before it raises its term, so that a partitioned node does not disrupt the
     /// cluster (Raft thesis, section 9.6).

@@ -2,12 +2,12 @@ internal import Base
 
 /// An ordered queue of messages that may be delivered only once the node's earlier state is durable.
 ///
-/// The common case, a leader's single acknowledgement of its own batch, is stored in the `lone` fields, so that it
-/// needs no array allocation.
+/// Usually the only message is a leader's acknowledgement of its own entries. That message is stored in the fields
+/// whose names begin with `lone`, to avoid allocating an array.
 struct DeferredMessages: Sendable {
     private var loneTerm: Term = .zero
-    /// The index of the node's single acknowledgement to itself, or zero if there is none. If it is set, `many` is
-    /// empty.
+    /// The log index that this node acknowledges to itself, if that acknowledgement is the only queued message;
+    /// otherwise zero. While it is set, the array `many` is empty.
     private var loneIndex: LogIndex = .zero
     private var loneID: MemberID = .none
     private var many: [Message] = []
@@ -52,7 +52,8 @@ struct DeferredMessages: Sendable {
     /// The term and index of the node's acknowledgement to itself, if that is the only deferred message.
     var lone: (term: Term, index: LogIndex)? { loneIndex == .zero ? nil : (loneTerm, loneIndex) }
 
-    /// Returns the messages that node `id` sends to itself. Must not be called if `lone` is set.
+    /// Returns the messages that node `id` sends to itself. Must not be called if `lone` is set, because the result
+    /// would omit the acknowledgement stored there.
     func toSelf(_ id: MemberID) -> [Message] {
         assert(lone == nil, "the acknowledgement to this node would be lost")
         return many.filter { $0.to == id }

@@ -4,8 +4,8 @@ internal import Base
 /// wrapping around.
 ///
 /// With random timeouts the first of two followers campaigns after 1.33 election timeouts on average, and sometimes all
-/// campaign at once. With this order no voter campaigns before the others' leases have expired, and each one
-/// has time to win before the next starts. See docs/internals/consensus.md.
+/// campaign at once. With this order no voter campaigns before the others' leader leases have expired, and each one has
+/// time to win before the next starts. See docs/internals/consensus.md.
 package struct ElectionOrder: Equatable {
     /// The ticks between two voters' campaigns, if the election timeout is long enough. The nodes' ticks are not
     /// synchronised, so the real gap may be one tick shorter, which is still enough for two message round trips.
@@ -18,7 +18,7 @@ package struct ElectionOrder: Equatable {
 
     /// The number of voters that campaign before this one.
     package let place: Int
-    /// The number of voters, not counting the leader.
+    /// The number of voters, not counting the lost leader.
     package let count: Int
 
     /// Computes the place of voter `id` in the order that follows the loss of `leader`.
@@ -32,9 +32,9 @@ package struct ElectionOrder: Equatable {
         assert(place <= count, "place \(place) among \(count) voters")
     }
 
-    /// Returns the ticks without a leader after which this voter campaigns. Like a random timeout, the result is
-    /// between one and two election timeouts; during the first one the other voters grant no votes. Returns nil if that
-    /// range is too small to give each voter a tick of its own.
+    /// Returns how many ticks this voter waits without a leader before it campaigns. Like a random timeout, the wait is
+    /// between one and two election timeouts, because other voters grant no votes during the first timeout. Returns nil
+    /// if that range is too small to give each voter a different tick.
     package func timeout(electionTicks: Int) -> Int? {
         let availableTicks = electionTicks - 2
         let gaps = count - 1
@@ -54,13 +54,14 @@ extension Raft {
         if role == .preCandidate && preVoteRetries > 0 { return 1 }
         guard role == .follower, leader != .none else { return randomizedElectionTimeout }
         let order = ElectionOrder(of: id, after: leader, among: tracker.configuration.voters.ids)
-        // The grace lets the leader pause for a certain time, which also passes while this node waits for the CPU.
+        // `graceTicks` is extra time for a paused leader to resume. Ticks that this node missed while it waited for the
+        // CPU count towards that time.
         let grace = max(0, graceTicks - missedTicks)
         return order.timeout(electionTicks: config.electionTicks).map { $0 + grace } ?? randomizedElectionTimeout
     }
 
-    /// Updates `preVoteRetries` before a campaign: refills it if this follower has just lost its leader, and counts it
-    /// down for each retry of a pre-candidate.
+    /// Updates the number of pre-vote retries left, before a campaign. A follower that has just lost its leader gets
+    /// the full number, and each retry of a pre-candidate uses one.
     mutating func countPreVoteRetries() {
         if role == .follower && leader != .none {
             preVoteRetries = ElectionOrder.retries
@@ -80,8 +81,8 @@ extension Raft {
     }
 
     /// Counts the ticks since each peer's last response, and steps down if no quorum has responded within an election
-    /// timeout plus `graceTicks`. Before stepping down, the leader sends `timeoutNow` to the most up-to-date voter: if
-    /// that message arrives, the followers need not wait for their own timeouts.
+    /// timeout (plus the extra wait of `Config.outlastsShortPauses`). The leader first sends `timeoutNow` to the most
+    /// up-to-date voter. If that message arrives, the followers need not wait for their own timeouts.
     mutating func checkQuorumEachTick() {
         precondition(role == .leader, "only a leader checks its quorum")
         if !hasHeardQuorum { hasHeardQuorum = tracker.quorumActive }
@@ -91,8 +92,8 @@ extension Raft {
                 tracker.progress[at: p].recentActive = false
             }
         }
-        // A new leader waits two election timeouts: its first responses need a whole round trip, and the election
-        // itself allowed up to two timeouts for one.
+        // A new leader waits two election timeouts for its first responses. They need a whole round trip, and its
+        // election shows only that a round trip takes at most two timeouts.
         let timeout: Int = config.electionTicks + (hasHeardQuorum ? graceTicks : config.electionTicks)
         if tracker.quorumResponded(within: timeout) { return }
         warn("\(id) stepped down to follower since quorum is not active")

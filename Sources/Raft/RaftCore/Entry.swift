@@ -46,6 +46,6 @@ public struct HardState: Sendable, Hashable {
         self.commit = commit
     }
 
-    /// Whether there is nothing to write: true before the first election.
+    /// Whether the term, the vote and the commit index are all zero, as before the first election.
     @inlinable public var isEmpty: Bool { self == HardState() }
 }

@@ -81,13 +81,14 @@ struct EntryQueue: Sendable {
         assert(hasConsistentChunks)
     }
 
-    /// Whether the chunks satisfy invariants 1 and 2 of `EntryQueue`. O(chunks).
+    /// Whether all chunks but the last are full, and their sizes agree with `head` and `count`. O(chunks).
     private var hasConsistentChunks: Bool {
         head < Self.chunkSize && chunks.dropLast().allSatisfy { $0.count == Self.chunkSize }
             && chunks.reduce(0) { $0 + $1.count } == head + count
     }
 
-    /// Removes all entries, but keeps the capacity of one chunk: a single-node log becomes empty after every entry.
+    /// Removes all entries, but keeps one chunk's capacity. In a single-node cluster the queue empties after every
+    /// entry, and would otherwise allocate each time.
     mutating func removeAll() {
         if chunks.count > 1 { chunks.removeLast(chunks.count - 1) }
         if !chunks.isEmpty { chunks[0].removeAll(keepingCapacity: true) }

@@ -1,4 +1,4 @@
-// The identifiers in the public API, exported so that clients need not import their module.
+// The public API uses these types. They are re-exported so that clients need not import `Base`.
 @_exported public import struct Base.LogIndex
 @_exported public import struct Base.MemberID
 @_exported public import struct Base.Term

@@ -42,13 +42,13 @@ public enum MessageType: UInt8, Sendable, Hashable, CaseIterable {
     case preVoteResponse = 18
     /// Local: write to the storage.
     case storageAppend = 19
-    /// Local: the write is done.
+    /// Local: the storage has completed a `storageAppend`.
     case storageAppendResponse = 20
     /// Local: apply to the state machine.
     case storageApply = 21
-    /// Local: the entries are applied.
+    /// Local: the state machine has applied the entries of a `storageApply`.
     case storageApplyResponse = 22
-    /// Local: clear the leader.
+    /// Local: make a follower forget its current leader.
     case forgetLeader = 23
 
     /// Whether only the node itself may create the message. From a peer it is refused.
@@ -74,19 +74,22 @@ public enum MessageType: UInt8, Sendable, Hashable, CaseIterable {
         }
     }
 
-    /// Whether the message may be sent only after the sender's term, vote and log at its creation are durable.
+    /// Whether the message must wait until the sender's term, vote and log are durable, as they were when the message
+    /// was created.
     ///
-    /// A message must wait if another node relies on state that its sender must still have after a crash:
-    /// - `vote`: the sender has voted for itself in this term and cannot win it a second time;
-    /// - `voteResponse`: the sender grants no other vote in this term;
-    /// - `appendResponse`: the sender has the log up to `index`, and accepts no messages of older terms;
-    /// - `preVoteResponse` is no commitment; it waits because etcd's does.
+    /// A message must wait if it makes a promise that the sender must keep after a crash:
+    /// - `vote`: the sender has voted for itself in this term, and cannot win the term a second time.
+    /// - `voteResponse`: the sender grants no other vote in this term.
+    /// - `appendResponse`: the sender has the log up to `index`, and accepts no messages of older terms.
+    /// - `preVoteResponse` promises nothing, and waits only because it does in etcd.
     ///
-    /// All others may be sent during the write. `append`, `heartbeat`, `snapshot` and `timeoutNow` are a leader's. Its
-    /// term was durable before its first vote request was sent, its own copy of an entry counts only when durable, and
-    /// a commit index depends on the durable copies of a quorum. A `heartbeatResponse` states that the sender has been
-    /// in no later term so far, which a crash does not change. A `readIndexResponse` names a committed index.
-    /// `propose`, `readIndex`, `transferLeader` and `preVote` are requests without any commitment.
+    /// All other messages may be sent while the state is being written:
+    /// - `append`, `heartbeat`, `snapshot` and `timeoutNow` come from a leader, whose term was durable before it
+    ///   requested votes. Its own copy of an entry counts only once durable, so a commit index rests on a quorum of
+    ///   durable copies.
+    /// - `heartbeatResponse` says that the sender has entered no later term so far, which a crash does not change.
+    /// - `readIndexResponse` names a committed index.
+    /// - `propose`, `readIndex`, `transferLeader` and `preVote` are requests that promise nothing.
     @inlinable public var waitsForAppend: Bool {
         self == .appendResponse || self == .vote || self == .voteResponse || self == .preVoteResponse
     }
@@ -96,11 +99,11 @@ public enum MessageType: UInt8, Sendable, Hashable, CaseIterable {
 }
 
 extension MemberID {
-    /// The local recipient of append work.
+    /// The reserved ID that addresses this node's own log-writing thread.
     @inlinable public static var localAppendThread: MemberID { MemberID(.max) }
-    /// The local recipient of apply work.
+    /// The reserved ID that addresses this node's own thread for applying entries.
     @inlinable public static var localApplyThread: MemberID { MemberID(.max - 1) }
-    /// Whether this is one of the two local recipients. No node may have such an ID.
+    /// Whether this ID is `localAppendThread` or `localApplyThread`. No node may have such an ID.
     @inlinable public var isLocalThread: Bool { rawValue >= .max - 1 }
 }
 
@@ -133,7 +136,8 @@ public struct Message: Sendable, Hashable {
     public var entries: [Entry]
     /// The snapshot, on `snapshot` and on local storage work.
     public var snapshot: Snapshot?
-    /// On heartbeats and their responses, the counter of a read; on vote requests, the kind of campaign.
+    /// On heartbeats and their responses, the sequence number of the read request to confirm. On vote requests, the
+    /// kind of campaign.
     public var context: [UInt8]
     /// Messages to deliver once the local storage work is done.
     public var responses: [Message]

@@ -29,7 +29,7 @@ public struct Progress: Sendable {
     public internal(set) var recentActive: Bool
     /// Ticks since the peer's last response or the leader's election. Counted only with `Config.checksQuorumEachTick`.
     public internal(set) var silentTicks = 0
-    /// Whether appends wait for a response to an append or a heartbeat.
+    /// Whether the leader holds back further appends until the peer answers an append or a heartbeat.
     public internal(set) var flowPaused = false
     /// Whether the peer is a learner.
     public internal(set) var isLearner: Bool
@@ -77,7 +77,8 @@ public struct Progress: Sendable {
 
     mutating func becomeProbe() {
         if state == .snapshot {
-            // The peer may have restored the snapshot without an acknowledgement yet, so probing starts after it.
+            // The peer may have restored the snapshot sent to it without acknowledging it yet, so probe after that
+            // snapshot's index.
             let pending = pendingSnapshot
             enter(.probe)
             next = max(match.next(), pending.next())
@@ -132,8 +133,8 @@ public struct Progress: Sendable {
         }
     }
 
-    /// Whether sending `committed` to the peer is useful: the index is higher than the last one sent, and the peer has
-    /// been sent entries that it could then commit.
+    /// Whether it is useful to send the commit index `committed` to the peer. The index must be higher than the last
+    /// one sent, and the peer must have been sent entries that it could then commit.
     func canBumpCommit(_ committed: LogIndex) -> Bool {
         committed > sentCommit && sentCommit < next.previous()
     }
@@ -167,7 +168,7 @@ public struct Progress: Sendable {
         return true
     }
 
-    /// Whether the invariants hold on a leader whose log ends at `last`.
+    /// Whether this progress is valid for a leader whose log ends at `last`: `match < next <= last + 1`.
     func isConsistent(within last: LogIndex) -> Bool {
         assert(state == .replicate || inflights.count == 0, "appends are in flight in \(state.name)")
         assert(state == .snapshot || pendingSnapshot == .zero, "a snapshot is pending in \(state.name)")

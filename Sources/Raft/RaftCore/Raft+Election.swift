@@ -7,7 +7,7 @@ enum CampaignType {
     /// A campaign that the leader has requested for a leadership transfer. Voters grant it despite their leader leases.
     case transfer
 
-    /// The context of the vote requests of a transfer.
+    /// The `context` that marks a vote request as part of a leadership transfer.
     static let transferContext = Array("CampaignTransfer".utf8)
 }
 
@@ -55,7 +55,7 @@ extension Raft {
         let last = log.last
         for voter in tracker.configuration.voters.ids {
             if voter == id {
-                // This node's own vote also counts only once it is durable.
+                // A candidate's vote for itself counts only once it is durable, like any other vote.
                 sendAfterAppend(Message(type: request.voteResponse, to: id, term: requestTerm))
                 continue
             }
@@ -88,7 +88,7 @@ extension Raft {
         info(
             "\(id) [logterm: \(last.term), index: \(last.index), vote: \(vote)] \(granted ? "cast" : "rejected") \(m.type.name) \(granted ? "for" : "from") \(m.from) [logterm: \(m.logTerm), index: \(m.index)] at term \(term)"
         )
-        // Before the first election there is no term for the rejection to carry.
+        // Send no rejection in term zero: a vote response must carry a term, and this node has none yet.
         if !granted && term == .zero { return }
         // A granted response carries the requested term, which for a pre-vote is a term that this node has not entered.
         sendAfterAppend(

@@ -34,7 +34,7 @@ extension Raft {
             return state
         }
         if maybeCommit() {
-            // A smaller quorum may have committed more.
+            // The configuration change made the quorum smaller, which has committed more entries.
             releasePendingReads()
             broadcastAppend()
         } else {
@@ -48,11 +48,11 @@ extension Raft {
         return state
     }
 
-    /// Proposes to leave a joint configuration with `autoLeave`, once the change that entered it is applied here.
+    /// Proposes to leave the joint configuration if it has `autoLeave` set and this leader has applied it.
     mutating func leaveJointIfDue() {
         guard tracker.configuration.autoLeave, role == .leader, log.applied >= pendingConfIndex else { return }
-        // The entry has no payload, so the limit on uncommitted size cannot refuse it. A leadership transfer can; the
-        // next applied entry then leads to another attempt.
+        // This entry has no payload, so it cannot exceed the limit on uncommitted size. It is refused during a
+        // leadership transfer, and is then proposed again when the next entry is applied.
         var entries = [Entry(type: .confChangeV2, term: .zero, index: .zero)]
         do {
             try propose(&entries)
@@ -70,7 +70,8 @@ extension Raft {
         becomeFollower(Term(1), leader: .none)
         for (i, peer) in peers.enumerated() {
             var entry = ConfChange(type: .addNode, nodeID: peer.id, context: peer.context).entry
-            // Since etcd 3.7 these entries lack the field `id`, which is 0. All releases read both forms.
+            // Drop the two bytes that encode the field `id`, which is 0. etcd omits that field from bootstrap entries
+            // since 3.7, and all releases read both forms.
             entry.data.removeFirst(2)
             entry.term = Term(1)
             entry.index = LogIndex.zero + i + 1
@@ -81,7 +82,8 @@ extension Raft {
         assert(log.committed == log.lastIndex, "the new log has other entries than the founding members'")
         trace(.appended(previous: .zero, last: log.lastIndex, term: term))
         trace(.committed(log.committed))
-        // Apply the changes at once, so that the node can campaign. Applying the entries again later has no effect.
+        // Add the initial members to the configuration now, so that the node can campaign. Applying their log entries
+        // again later has no effect.
         for peer in peers {
             do { _ = try apply(ConfChangeV2(ConfChange(type: .addNode, nodeID: peer.id))) } catch {
                 throw .confState(error)

@@ -38,9 +38,9 @@ extension Raft {
         broadcastHeartbeat()
     }
 
-    /// Whether this leader and `peer` form a quorum, in which case a read of that peer needs no heartbeats. A later
-    /// leader would need the vote of one of the two. But this node is still in its term after the read began, and the
-    /// peer accepts the response only if it has not entered a later term.
+    /// Whether this leader and `peer` form a quorum. If so, a read request from `peer` needs no heartbeat round,
+    /// because a newer leader would need the vote of one of the two. This node was still in its term after the read
+    /// began, and `peer` accepts the response only if it has not entered a later term either.
     private func isQuorum(with peer: MemberID) -> Bool {
         guard peer != .none, peer != id else { return false }
         return tracker.configuration.voters.committedIndex { $0 == id || $0 == peer ? LogIndex(1) : nil } == LogIndex(1)

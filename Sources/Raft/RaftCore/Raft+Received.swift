@@ -4,8 +4,8 @@ internal import Base
 // replicating from there, so that the follower can apply what others have committed. Such a report never moves the
 // match index. It uses fields that etcd leaves empty and ignores; see docs/internals/consensus.md.
 extension Raft {
-    /// Adds this follower's report to a heartbeat response: its last entry that is known to match the leader's log, its
-    /// commit index, and whether it has rejected an append since.
+    /// Fills in a heartbeat response with what this follower has received, durable or not. It reports the last entry
+    /// known to match the leader's log, the commit index, and whether an append was rejected since the last report.
     mutating func reportReceived(in response: inout Message) {
         let last = log.last
         let index = last.term == term ? last.index : log.committed
@@ -17,9 +17,9 @@ extension Raft {
         hasRejectedAppend = false
     }
 
-    /// Handles the report in a heartbeat response about the entries that the follower has in memory.
-    /// - Returns: whether the follower has all entries and the commit index. Another append would then be useless,
-    ///   because its response would only wait for the follower's disk.
+    /// Handles the fields of a heartbeat response in which a follower reports the entries that it has in memory.
+    /// - Returns: whether the follower already has all entries and the commit index. Another append would then be
+    ///   useless: the follower could not answer it until its disk catches up.
     mutating func handleReceived(_ m: Message, _ p: Int) -> Bool {
         guard m.index > .zero, m.index >= tracker.progress[at: p].match, tracker.progress[at: p].state != .snapshot,
             log.matches(EntryID(term: m.logTerm, index: m.index))

@@ -19,7 +19,8 @@ extension Raft {
         try checkProposable()
         let formerConfIndex = pendingConfIndex
         do throws(ProposalError) { try admit(&entries) } catch {
-            // A refused configuration change must not count as pending: its retry would become an empty entry.
+            // Do not count a refused configuration change as pending. Otherwise its retry would look like a second
+            // change, and be replaced by an empty entry.
             pendingConfIndex = formerConfIndex
             throw error
         }
@@ -34,7 +35,8 @@ extension Raft {
         broadcastAppend()
     }
 
-    /// Replaces configuration changes that are not allowed now by empty entries, and counts the payload.
+    /// Prepares proposed entries for the log. A configuration change that is not allowed now becomes an empty entry,
+    /// and the payload is counted against the limit on uncommitted size.
     private mutating func admit(_ entries: inout [Entry]) throws(ProposalError) {
         for i in entries.indices where entries[i].type != .normal {
             let change: ConfChangeV2?
@@ -125,10 +127,12 @@ extension Raft {
         sendAppend(p, &shared)
     }
 
-    /// Sends one append to a peer unless it is paused, or a snapshot if the entries that it needs are compacted.
+    /// Sends one append to a peer, or a snapshot if the entries that the peer needs are compacted. Sends nothing while
+    /// replication to the peer is paused.
     /// - Parameters:
-    ///   - p: the position of the peer's progress.
-    ///   - sendIfEmpty: whether a message without entries, which conveys the commit index, is worth sending.
+    ///   - p: the peer's position in `tracker.progress`.
+    ///   - shared: the entries last sent to another peer, which are reused if this peer needs the same ones.
+    ///   - sendIfEmpty: whether to send an append that has no entries and only conveys the commit index.
     /// - Returns: whether a message was sent.
     @discardableResult
     mutating func sendAppend(_ p: Int, _ shared: inout SharedEntries, sendIfEmpty: Bool = true) -> Bool {
@@ -189,12 +193,13 @@ extension Raft {
         return true
     }
 
-    /// Sends heartbeats with the counter of the newest unconfirmed read.
+    /// Sends a heartbeat to each peer. It carries the sequence number of the newest unconfirmed read request, if any.
     mutating func broadcastHeartbeat() {
         assert(role == .leader, "only a leader sends heartbeats")
         let context = readOnly.isEmpty ? [] : ReadOnly.context(readOnly.counter)
         for p in 0..<tracker.progress.count where tracker.progress.ids[p] != id {
-            // Send a commit index of at most the peer's match index: its entries after that may be another leader's.
+            // Cap the commit index at the peer's match index, because the peer's later entries may be from another
+            // leader.
             let match = has(.heartbeatCommitUnclamped) ? log.committed : tracker.progress[at: p].match
             let commit = min(match, log.committed)
             tracker.progress[at: p].sentCommit = commit
@@ -209,8 +214,8 @@ extension Raft {
             "\(id) received MsgAppResp(rejected, hint: (index \(m.rejectHint), term \(m.logTerm))) from \(m.from) for index \(m.index)"
         )
         var probe = m.rejectHint
-        // The peer's entry at the hint has this term. This log's entries of later terms cannot match there, so skip
-        // them, a whole term at a time.
+        // `m.logTerm` is the term of the peer's entry at `m.rejectHint`. The leader's entries with higher terms cannot
+        // match the peer's log up to there, so skip them all.
         if m.logTerm > .zero { probe = log.findConflict(from: probe, term: m.logTerm).index }
         guard tracker.progress[at: p].reject(m.index, hint: probe) else { return }
         debug("\(id) decreased progress of \(m.from) to [\(tracker.progress[at: p])]")
@@ -229,7 +234,8 @@ extension Raft {
         switch tracker.progress[at: p].state {
         case .probe: tracker.progress[at: p].becomeReplicate()
         case .snapshot:
-            // Regardless of the pending snapshot, the peer can continue from the log.
+            // If the peer's next entry is still in the log, resume appends, whatever becomes of the snapshot being
+            // sent.
             if tracker.progress[at: p].match.next() >= log.firstIndex {
                 debug(
                     "\(id) recovered from needing snapshot, resumed sending replication messages to \(member) [\(tracker.progress[at: p])]"
@@ -270,8 +276,8 @@ extension Raft {
         confirmReads(m)
     }
 
-    /// Retries the last probe without its entries, which may still be in transit. If they were lost, the response to
-    /// this empty probe moves the peer to the `replicate` state.
+    /// Repeats the last probing append to a peer, but without entries, because those may still be in transit. If the
+    /// first append was lost, the response to this empty one moves the peer to the `replicate` state.
     private mutating func retryProbe(_ p: Int) {
         let previous = tracker.progress[at: p].next.previous()
         guard let previousTerm = log.term(at: previous) else {
@@ -376,7 +382,7 @@ extension Raft {
         debug(
             "\(id) [logterm: \(log.term(at: m.index) ?? .zero), index: \(m.index)] rejected MsgApp [logterm: \(m.logTerm), index: \(m.index)] from \(m.from)"
         )
-        // The hint skips entries that cannot match, a whole term at a time.
+        // Tell the leader where to retry: at the last entry that may match its log. This skips whole terms.
         let hint = log.findConflict(from: min(m.index, log.lastIndex), term: m.logTerm)
         sendAfterAppend(
             Message(
@@ -411,12 +417,12 @@ extension Raft {
         acknowledgeAppend(restored ? log.lastIndex : log.committed, to: m.from)
     }
 
-    /// Replaces the log and the configuration with the snapshot's, if its index is above the commit index.
+    /// Replaces the log and the configuration from `snapshot`, unless its index is already committed here.
     private mutating func restore(_ snapshot: Snapshot) throws(ConfChangeError) -> Bool {
         let meta = snapshot.metadata
         if meta.index <= log.committed { return false }
         let state = meta.confState
-        // The members in `learnersNext` are also in `votersOutgoing`.
+        // Check that this node is a member. `learnersNext` needs no check, because it is a subset of `votersOutgoing`.
         guard state.voters.contains(id) || state.learners.contains(id) || state.votersOutgoing.contains(id) else {
             warn(
                 "\(id) attempted to restore snapshot but it is not in the ConfState \(state.protobufText); should never happen"

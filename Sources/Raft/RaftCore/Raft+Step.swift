@@ -74,7 +74,8 @@ extension Raft {
             sendAfterAppend(Message(type: .preVoteResponse, to: m.from, term: term, reject: true))
         case .storageAppendResponse:
             if m.index != .zero {
-                // A later leader may have replaced the entries since, even by ones with the same term and index.
+                // Ignore a write completion from an earlier term. A later leader may have replaced the written entries,
+                // even by entries with the same term and index.
                 info(
                     "\(id) [term: \(term)] ignored entry appends from a \(m.type.name) message with lower term [term: \(m.term)]"
                 )
@@ -103,7 +104,8 @@ extension Raft {
             default: transferLeader(to: m.from, p)
             }
         default:
-            // A correct cluster has no other leader in this term. Late votes have no effect.
+            // A leader ignores all other messages of its term. Late votes no longer matter, and a correct cluster has
+            // no second leader in one term.
             if !tracker.progress.contains(m.from) { debug("\(id) no progress available for \(m.from)") }
         }
     }
@@ -190,7 +192,8 @@ extension Raft {
 
     // MARK: Validation
 
-    /// The highest term and index accepted from a peer: no cluster reaches it, and counting on from it cannot overflow.
+    /// The highest term or index accepted from a peer. No cluster reaches it, and it leaves room to increment without
+    /// overflow.
     private static var highest: UInt64 { UInt64(Int64.max) }
 
     /// Refuses messages that no correct peer sends, before they change any state.

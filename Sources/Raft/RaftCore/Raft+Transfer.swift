@@ -36,7 +36,8 @@ extension Raft {
         }
     }
 
-    /// Clears the leader without changing the term or the timer, so that this follower grants pre-votes at once.
+    /// Makes this follower forget its leader, so that it grants pre-votes at once. The term and the election timer are
+    /// unchanged.
     mutating func forgetLeader() {
         guard role == .follower else { return }
         if config.readOnly == .leaseBased { return error("ignoring MsgForgetLeader due to ReadOnlyLeaseBased") }
@@ -47,8 +48,8 @@ extension Raft {
         }
     }
 
-    /// Clears a leader whose process has ended, and campaigns without waiting for the election timeout. The voters
-    /// start after two, four, six ticks and so on, so that they do not split the vote.
+    /// Forgets a leader whose process has ended, and schedules a campaign before the election timeout. The first voter
+    /// campaigns after two ticks, the second after four, and so on, so that they do not split the vote.
     mutating func leaderHasEnded() {
         guard role == .follower, leader != .none else { return }
         let ended = leader

@@ -52,7 +52,8 @@ public struct ReadState: Sendable, Hashable {
     var uncommittedSize: UInt64 = 0
 
     var electionElapsed = 0
-    /// The ticks that this node has missed, because it did not run, since the first tick that `electionElapsed` counts.
+    /// The ticks that this node has missed because it got no CPU time, counted from the first tick after the election
+    /// timer was reset.
     var missedTicks: Int = 0
     var heartbeatElapsed = 0
     var randomizedElectionTimeout = 0
@@ -172,7 +173,7 @@ public struct ReadState: Sendable, Hashable {
         afterAppend.append(message)
     }
 
-    /// Whether a seeded fault sends this type of message before the state it depends on is durable.
+    /// Whether a bug injected by a test makes the node send this type of message before its state is durable.
     private func isSentTooEarly(_ type: MessageType) -> Bool {
         switch type {
         case .vote: has(.requestVotesBeforeDurable)
@@ -273,7 +274,8 @@ public struct ReadState: Sendable, Hashable {
     // MARK: Ticks
 
     mutating func tick(afterMissing missed: Int = 0) {
-        // The ticks before the first one may have been missed before the leader's last message arrived.
+        // Ignore `missed` at the first tick after the election timer was reset: those ticks may have been missed before
+        // the leader's last message arrived.
         missedTicks = electionElapsed == 0 ? 0 : min(missedTicks + missed, config.electionTicks)
         if role == .leader { tickHeartbeat() } else { tickElection() }
     }

@@ -18,17 +18,17 @@ struct EntryID: Sendable, Hashable {
     /// The last entry handed out for applying.
     private(set) var applying: LogIndex
     @usableFromInline private(set) var applied: LogIndex
-    /// The limit on `applyingSize`, in encoded bytes.
+    /// The limit on the encoded bytes of entries that the application has been given to apply and has not finished.
     private let maxApplyingSize: UInt64
     private var applyingSize: UInt64 = 0
     private var applyingPaused = false
-    /// A cache of the entries that were last appended or handed out together. Peers, storage and state machine mostly
-    /// need the same range, and share this array. Its memory is reused once it is uniquely referenced.
+    /// A cache of the last batch of entries that was appended or read. The peers, the storage and the state machine
+    /// usually need the same batch, so they share this array. Its memory is reused once it is uniquely referenced.
     private var recent: [Entry] = []
     private var isRecentStale = true
-    /// The size of `recent` in encoded bytes.
+    /// The encoded size in bytes of the cached entries in `recent`.
     private var recentSize: UInt64 = 0
-    /// The largest size of a stale `recent` array, in encoded bytes, whose memory is kept for reuse.
+    /// When the entry cache `recent` becomes stale, its memory is kept for reuse only up to this size in encoded bytes.
     private static var maxKeptSize: UInt64 { 1 << 16 }
     // The storage is the last field, so that the offsets of the other fields do not depend on its type.
     var storage: S
@@ -124,7 +124,7 @@ struct EntryID: Sendable, Hashable {
         return first == from && first + recent.count == to
     }
 
-    /// Marks `recent` as stale: it no longer equals the log, or no further request for it is expected.
+    /// Marks the entry cache `recent` as stale, because it no longer matches the log or will not be read again.
     private mutating func forgetRecent() {
         isRecentStale = true
         // Drop a large array instead of emptying it, because emptying a shared array would allocate another one.

@@ -19,11 +19,11 @@ public struct RawNode<S: Storage>: Sendable {
     private var appendsDone: UInt64 = 0
     private var applySequence: UInt64 = 0
     private var appliesDone: UInt64 = 0
-    /// The term of the last stale `AppendReceipt` that was logged. Stale receipts are logged only once per term,
-    /// because a disk that recovers from a hang returns thousands of them.
+    /// The term of the last write completion (`AppendReceipt`) that was logged as ignored for being from an older term.
+    /// Only one per term is logged, because a disk that recovers from a hang completes thousands of writes.
     private var ignoredTerm: Term = .zero
-    /// Whether committed entries are handed out for applying before this node's own copy is durable, also with
-    /// `Config.asyncStorageWrites`. The application must not store their effects before the entries.
+    /// Whether, with `Config.asyncStorageWrites`, committed entries may be applied before they are durable on this
+    /// node. The application must then make an entry durable before it stores the entry's effects.
     public var appliesUnstableEntries = false
     @usableFromInline var raft: Raft<S>
 
@@ -46,16 +46,17 @@ public struct RawNode<S: Storage>: Sendable {
         _modify { yield &raft.log.storage }
     }
 
-    /// Whether this follower asks its leader for further entries although it has not acknowledged earlier ones. It does
-    /// so with its heartbeat responses, which etcd's raft ignores. The application must bound the entries that wait.
+    /// Whether this follower's heartbeat responses report the entries that it has in memory, so that the leader sends
+    /// more before those are durable. A leader that runs etcd ignores the report. The application must limit how many
+    /// entries wait for the disk.
     public var reportsReceivedEntries: Bool {
         @_specialize(where S == MemoryStorage) get { raft.reportsReceivedEntries }
         @_specialize(where S == MemoryStorage) set { raft.reportsReceivedEntries = newValue }
     }
 
-    /// The index of a committed configuration change that the application has not applied yet on purpose. Unlike other
-    /// unapplied changes, it does not keep this node from campaigning. That is as safe as not knowing of the commit:
-    /// the node's configuration is one change behind, and a second committed change still prevents a campaign.
+    /// The index of a committed configuration change that the application is deliberately not applying yet. Unlike
+    /// other unapplied changes, this one does not prevent a campaign. That is as safe as not knowing that it is
+    /// committed: the node is only one change behind, and a second committed change still prevents a campaign.
     package var deferredConfChange: LogIndex? {
         @_specialize(where S == MemoryStorage) get { raft.deferredConfChange }
         @_specialize(where S == MemoryStorage) set { raft.deferredConfChange = newValue }
@@ -70,8 +71,8 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
-    /// Advances the node's time by one tick, after it has not run for `missed` ticks. Those count only towards the grace
-    /// of ``Config/outlastsShortPauses``.
+    /// Advances the node's time by one tick, after the node has not run for `missed` ticks. The missed ticks only
+    /// shorten the extra wait that ``Config/outlastsShortPauses`` adds before a campaign.
     @_specialize(where S == MemoryStorage)
     package mutating func tick(afterMissing missed: Int) {
         raft.tick(afterMissing: missed)
@@ -162,8 +163,8 @@ public struct RawNode<S: Storage>: Sendable {
         try raft.step(message)
     }
 
-    /// Processes a response that was attached to this node's storage work. etcd's storage threads use this form instead
-    /// of `appended(_:)` and `applied(_:)`; it exists for scripts that print the messages. Do not mix the two on one
+    /// Processes a message that reports a finished write or apply, as etcd's storage threads send it. Test scripts that
+    /// print such messages call this instead of `appended(_:)` and `applied(_:)`. Do not mix the two styles on one
     /// node.
     package mutating func stepLocal(_ message: Message) throws(StepError) {
         guard message.to == raft.id, message.from == raft.id || message.from.isLocalThread else {
@@ -218,7 +219,8 @@ public struct RawNode<S: Storage>: Sendable {
     }
 
     /// Reports that the leader's process has ended. A follower then campaigns within a few ticks, unless another node
-    /// does so first. A false report is harmless with pre-votes: peers that have a leader do not grant them.
+    /// does so first. With pre-vote enabled a false report is harmless, because peers that still have a leader refuse
+    /// the pre-vote.
     @_specialize(where S == MemoryStorage)
     public mutating func leaderHasEnded() {
         raft.leaderHasEnded()
@@ -232,8 +234,8 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
-    /// Reports the outcome of sending a snapshot to a peer. The peer gets no appends until this call or its
-    /// acknowledgement.
+    /// Reports the outcome of sending a snapshot to a peer. The leader sends that peer no appends until this is called
+    /// or the peer acknowledges the snapshot.
     @_specialize(where S == MemoryStorage)
     public mutating func reportSnapshot(to peer: MemberID, failed: Bool) {
         raft.reportSnapshot(peer, failed: failed)
@@ -269,7 +271,8 @@ public struct RawNode<S: Storage>: Sendable {
             || raft.log.hasEntriesToApply(allowUnstable: applyUnstable) || !raft.readStates.isEmpty
     }
 
-    /// Returns all outstanding work. In synchronous mode it must be passed to `advance(_:)` before the next call.
+    /// Returns all outstanding work. Without `Config.asyncStorageWrites`, pass the result to `advance(_:)` before
+    /// calling this again.
     @_specialize(where S == MemoryStorage)
     public mutating func ready() -> Ready {
         var ready = Ready()
@@ -334,8 +337,9 @@ public struct RawNode<S: Storage>: Sendable {
     }
 
     private func receipt(for ready: Ready, sequence: UInt64) -> AppendReceipt {
-        // While any entry is unstable, every receipt includes the log's last entry ID, even if its `AppendWork` has no
-        // entries: an earlier receipt may have been ignored because the term had changed.
+        // While any entry is not yet durable, put the log's last entry ID into every write's receipt, even if that
+        // write has no entries. An earlier receipt for those entries may have been ignored because the term had
+        // changed.
         AppendReceipt(
             id: raft.id, sequence: sequence, term: raft.term,
             last: raft.log.unstable.entries.isEmpty ? nil : raft.log.last, snapshot: ready.snapshot,
@@ -373,8 +377,8 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
-    /// Reports that an `AppendWork` is done: it is in the storage, durable if `mustSync` is set, and its responses are
-    /// sent. Each work must be reported once, in order.
+    /// Reports that a write (`AppendWork`) is done: it is in the storage, durable if `mustSync` is set, and its
+    /// responses are sent. Report each write once, in order.
     @_specialize(where S == MemoryStorage)
     public mutating func appended(_ receipt: AppendReceipt) {
         precondition(receipt.sequence == appendsDone + 1, "append work \(appendsDone + 1) was never acknowledged")
@@ -382,8 +386,8 @@ public struct RawNode<S: Storage>: Sendable {
         assert(receipt.term <= raft.term, "the receipt is of the future term \(receipt.term)")
         appendsDone = receipt.sequence
         if let lone = receipt.deferred.lone {
-            // Handle the node's acknowledgement to itself directly, which has the same effect as `process` but creates
-            // no message.
+            // The leader acknowledges its own entries. Doing that directly has the same effect as passing an
+            // `appendResponse` to `process`, but creates no message.
             if lone.term == raft.term && raft.role == .leader, let own = raft.tracker.progress.position(raft.id) {
                 raft.tracker.progress[at: own].recentActive = true
                 raft.acknowledged(own, to: lone.index)
@@ -398,7 +402,7 @@ public struct RawNode<S: Storage>: Sendable {
             }
         }
         if receipt.term == raft.term {
-            // Skip the last entry if an earlier receipt has already reported it as durable.
+            // Mark the log as durable up to the receipt's last entry, unless an earlier receipt has already done so.
             if let last = receipt.last, last.index >= raft.log.unstable.offset { raft.stable(last) }
         } else if receipt.last != nil, exchange(&ignoredTerm, with: receipt.term) != receipt.term {
             raft.info(
@@ -409,7 +413,7 @@ public struct RawNode<S: Storage>: Sendable {
         raft.checkInvariants()
     }
 
-    /// Reports that an `ApplyWork` is done. Each work must be reported once, in order.
+    /// Reports that a batch of committed entries (`ApplyWork`) is applied. Report each batch once, in order.
     @_specialize(where S == MemoryStorage)
     public mutating func applied(_ receipt: ApplyReceipt) {
         precondition(receipt.sequence == appliesDone + 1, "apply work \(appliesDone + 1) was never acknowledged")
@@ -461,8 +465,8 @@ public struct RawNode<S: Storage>: Sendable {
 
     /// The term of an entry in memory, durable or not.
     package func term(at index: LogIndex) throws(StorageError) -> Term {
-        // Ask the unstable log first: until a leader's snapshot is installed, the storage still has the entries that it
-        // replaces.
+        // Look in the unstable log first. Until a snapshot from the leader is installed, the storage still holds the
+        // outdated entries that the snapshot replaces.
         if let term = raft.log.unstable.term(at: index) { return term }
         return try storage.term(at: index)
     }

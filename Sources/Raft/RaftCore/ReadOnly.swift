@@ -2,8 +2,8 @@ internal import Base
 
 /// Read requests that wait until a quorum confirms that this node is still the leader.
 ///
-/// Requests are numbered by a counter. Heartbeats carry it, and a peer's response confirms all requests up to the value
-/// that it returns.
+/// Requests are numbered in order. A heartbeat carries the newest number, and the peer's response echoes that number,
+/// which confirms all requests up to it.
 struct ReadOnly: Sendable {
     struct Request: Sendable {
         /// The member that sent the request. For a local request it is `.none` or this node's ID.
@@ -60,7 +60,7 @@ struct ReadOnly: Sendable {
         return context
     }
 
-    /// The counter in a heartbeat's context; nil unless the context has eight bytes.
+    /// Decodes the read request's sequence number from a heartbeat's context; nil unless the context has eight bytes.
     static func counter(_ context: [UInt8]) -> UInt64? {
         guard context.count == 8 else { return nil }
         return context.reversed().reduce(0) { $0 << 8 | UInt64($1) }

@@ -35,9 +35,11 @@ public struct Ready: Sendable {
     public internal(set) var entries: [Entry] = []
     /// A snapshot that replaces the content of the storage.
     public internal(set) var snapshot: Snapshot?
-    /// Entries to apply to the state machine, in order. With asynchronous storage writes they are already durable here.
+    /// Entries to apply to the state machine, in order. With asynchronous storage writes they are already durable on
+    /// this node, unless `RawNode.appliesUnstableEntries` is set.
     public internal(set) var committedEntries: [Entry] = []
-    /// Messages to send: at once with asynchronous storage writes, otherwise after the state above is durable.
+    /// Messages to send. With asynchronous storage writes, send them at once. Otherwise, first make `hardState`,
+    /// `entries` and `snapshot` durable.
     public internal(set) var messages: [Message] = []
     /// Whether the storage must be synced before the next step. False if only the commit index has changed.
     public internal(set) var mustSync = false
@@ -51,8 +53,9 @@ public struct Ready: Sendable {
 
     init() {}
 
-    /// All messages, followed by the local storage work in the form of messages: the content of etcd's `Ready`, for
-    /// scripts whose output is compared with etcd's. In etcd, vote requests do not wait for the storage.
+    /// Returns the messages as etcd's `Ready` would list them, for test scripts that compare output with etcd's.
+    /// Messages to peers come first, then the messages to the local storage threads. Vote requests are in the first
+    /// group, because etcd sends them without waiting for the storage.
     package func allMessages(from id: MemberID) -> [Message] {
         var all = messages
         if let append { all += append.responses.filter { $0.type == .vote } }
@@ -75,17 +78,18 @@ public struct AppendWork: Sendable {
     /// The token to pass to `RawNode.appended(_:)` once the write is done and `responses` are sent.
     public let receipt: AppendReceipt
 
-    /// Whether this work stores only a new commit index, which needs no sync and on which no message depends. Such work
-    /// may be written together with later work, and counts as done as soon as the work before it is done.
+    /// Whether this write stores only a new commit index, needs no sync, and holds back no message. It may then be
+    /// merged into a later write, and counts as done as soon as the previous write is done.
     public var isCommitOnly: Bool { entries.isEmpty && snapshot == nil && !mustSync && receipt.deferred.isEmpty }
 
-    /// Whether the receipt reports entries as durable. They may be entries of earlier `AppendWork` values.
+    /// Whether completing this write tells the node that entries are durable. Those entries may be from earlier writes.
     public var reportsEntries: Bool { receipt.last != nil }
 
-    /// Messages to send to peers once the work is done. Allocates only if there are also messages to this node.
+    /// The messages to send to peers once this write is done. Allocates only if messages to this node itself must be
+    /// filtered out.
     public var responses: [Message] { receipt.deferred.toOthers(than: receipt.id) }
 
-    /// The work in the form of etcd's `MsgStorageAppend`, with the responses that wait for it in etcd.
+    /// Returns this write as etcd's `MsgStorageAppend`, including the responses that etcd sends after the write.
     package func message(from id: MemberID) -> Message {
         assert(id == receipt.id, "the work is that of node \(receipt.id)")
         var message = Message(
@@ -106,14 +110,14 @@ public struct AppendWork: Sendable {
 public struct AppendReceipt: Sendable {
     let id: MemberID
     let sequence: UInt64
-    /// The term when the work was handed out. In a later term the entries may have been replaced.
+    /// The node's term when it issued the write. In a later term, the written entries may have been replaced.
     let term: Term
-    /// The last entry of the log when the work was handed out; nil if all entries were stable.
+    /// The log's last entry when the node issued the write; nil if all entries were already durable.
     let last: EntryID?
     let snapshot: Snapshot?
     let deferred: DeferredMessages
 
-    /// The work's completion in the form of etcd's `MsgStorageAppendResp`.
+    /// This receipt as etcd's `MsgStorageAppendResp`; nil if it reports neither entries nor a snapshot.
     var storageResponse: Message? {
         if last == nil && snapshot == nil { return nil }
         return Message(
@@ -129,7 +133,7 @@ public struct ApplyWork: Sendable {
     /// The token to pass to `RawNode.applied(_:)` once the entries are applied.
     public let receipt: ApplyReceipt
 
-    /// The work in the form of etcd's `MsgStorageApply`, with its response.
+    /// Returns these entries as etcd's `MsgStorageApply`, with the response that reports them as applied.
     package func message(from id: MemberID) -> Message {
         let response = Message(type: .storageApplyResponse, to: id, from: .localApplyThread, entries: entries)
         return Message(

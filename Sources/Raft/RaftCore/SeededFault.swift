@@ -5,7 +5,7 @@
 package enum SeededFault: String, Sendable, CaseIterable {
     /// Commits an entry of an older term by counting copies (Raft thesis, figure 3.7).
     case commitOlderTerm
-    /// Counts the leader's own copy before it is durable.
+    /// Counts the leader's own copy of an entry towards the quorum before that copy is durable.
     case countOwnUndurable
     /// Acknowledges an append before it is durable.
     case acknowledgeBeforeDurable
@@ -19,7 +19,7 @@ package enum SeededFault: String, Sendable, CaseIterable {
     case voteForStaleLog
     /// Accepts an append without checking its previous entry.
     case skipPreviousCheck
-    /// Keeps conflicting entries and appends after them.
+    /// Keeps a follower's entries that conflict with the leader's, and appends the new entries after them.
     case keepConflicts
     /// Sends a commit index beyond the follower's match index in a heartbeat.
     case heartbeatCommitUnclamped

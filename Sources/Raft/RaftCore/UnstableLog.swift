@@ -58,7 +58,7 @@ struct UnstableLog: Sendable {
         if hasSnapshot { snapshotInProgress = true }
     }
 
-    /// Why a durability report is ignored, for the log line.
+    /// The reason for ignoring a report that entries are durable. It is used only for logging.
     enum Stale {
         case missing
         case matchesSnapshot
@@ -92,7 +92,7 @@ struct UnstableLog: Sendable {
         snapshotInProgress = false
     }
 
-    /// What happened to existing entries before an append, for the log line.
+    /// What an append did to the entries already in the log. It is used only for logging.
     enum Preparation {
         case appended
         case replaced

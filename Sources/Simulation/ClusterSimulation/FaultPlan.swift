@@ -60,10 +60,10 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
     }
 }
 
-/// One fault in a run's plan. All its random choices derive from ``choice``, so leaving some faults out of a run does
-/// not change the others.
+/// One fault that is scheduled for a simulated run. It has its own random seed, ``choice``, so leaving some faults out
+/// of a run does not change the others.
 package struct PlannedFault: Sendable {
-    /// The fault's index in the seed's plan, from 0.
+    /// The fault's index among all faults planned for the run, from 0.
     package var number: Int
     package var kind: FaultKind
     /// The time at which the fault begins, measured from the start of the clients.
@@ -74,6 +74,7 @@ package struct PlannedFault: Sendable {
 
 /// The faults of a run, drawn from its seed.
 package enum FaultPlan {
+    /// Draws the faults for a run that lasts `seconds`.
     /// - Parameters:
     ///   - means: the mean time in seconds between two faults of a kind.
     ///   - lengths: the shortest and the longest time that a fault lasts, in seconds.
@@ -89,7 +90,8 @@ package enum FaultPlan {
                 // The gap between two faults is uniform between zero and twice the mean.
                 time += Double.random(in: 0...(2 * mean), using: &random)
                 if time >= seconds { break }
-                // Cubing skews the lengths towards the lower bound, so that short faults are as frequent as long ones.
+                // Cube the random fraction to skew the fault's length towards the lower bound. Short faults would
+                // otherwise be rare.
                 let share = Double.random(in: 0...1, using: &random)
                 let length = lengths.lowerBound + (lengths.upperBound - lengths.lowerBound) * share * share * share
                 faults.append(

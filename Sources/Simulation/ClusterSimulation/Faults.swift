@@ -11,7 +11,8 @@ package final class Faults {
     private struct Active {
         var fault: PlannedFault
         var target: Int
-        /// The other end of a cut link, or the other member on the same side of a split.
+        /// The second member that the fault involves: the target's peer on a cut link, or its companion on one side of
+        /// a network partition.
         var other: Int
     }
 
@@ -130,8 +131,8 @@ package final class Faults {
         applyToNetworkAndDisks()
     }
 
-    /// Makes a newly elected leader lose power within 60 ms, if a `shortReign` fault is active now and still active
-    /// then.
+    /// Makes the newly elected leader `i` lose power within 60 ms. This happens only if a `shortReign` fault is active
+    /// both now and at the moment of the power loss.
     private func endShortReign(of i: Int) {
         guard let fault = active.first(where: { $0.fault.kind == .shortReign })?.fault else { return }
         var random = SeededGenerator(seed: fault.choice)
@@ -229,7 +230,7 @@ package final class Faults {
     private func cut(_ sender: Int, _ receiver: Int) { world.network[from: sender, to: receiver].isCut = true }
 }
 
-// The injection of disk faults.
+// Injects faults into the members' disks.
 extension World {
     /// Lets a machine lose power during its `n`-th sync from now.
     func losePower(_ i: Int, atSync n: Int, _ policy: CrashPolicy) {

@@ -1,10 +1,10 @@
 package import Platform
 package import Simulation
 
-/// Records what happens in a simulated run: the run's hash, the lines of the trace, and the events for the timeline
-/// picture.
+/// Records what happens in a simulated run, in three forms: a hash for checking determinism, a text trace, and events
+/// for an SVG timeline.
 package final class RunLog {
-    /// An event that the timeline picture shows. Members are identified by their index.
+    /// An event to draw in the run's SVG timeline. Members are identified by their index.
     package enum Event: Sendable {
         case started(Int)
         case ended(Int)
@@ -22,7 +22,7 @@ package final class RunLog {
 
     package private(set) var hash = RunHash()
     package private(set) var events: [(time: Instant, event: Event)] = []
-    /// The most recent lines from `note`, for the report of a violation.
+    /// The most recent lines passed to `note(_:)`. They are printed when a check fails.
     private var recent: [String] = []
     private let clock: ManualClock
     /// Receives each line of the trace; nil if there is no trace.
@@ -37,17 +37,18 @@ package final class RunLog {
 
     package var tail: [String] { recent.suffix(Self.reportedLines) }
 
-    /// Adds a frequent event to the run's hash. Its `text` is computed only if there is a trace.
+    /// Adds a frequent event to the hash that checks the run's determinism. `text` is computed only if tracing is on.
     package func record(_ values: UInt64..., text: @autoclosure () -> String) {
         hash.combine(clock.time.nanoseconds)
         for value in values { hash.combine(value) }
         if let trace { trace(stamped(text())) }
     }
 
-    /// Adds the content of a response to the run's hash.
+    /// Adds the content of a response to the hash that checks the run's determinism.
     package func combine(_ bytes: [UInt8]) { hash.combine(bytes) }
 
-    /// Adds a notable event to the run's hash, to the trace, and to the lines that the report of a violation shows.
+    /// Records a notable event. It is added to the run's determinism hash and to the trace, and is kept for the report
+    /// of a failed check.
     package func note(_ text: String) {
         hash.combine(clock.time.nanoseconds)
         hash.combine(text.utf8)

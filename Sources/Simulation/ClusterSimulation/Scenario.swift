@@ -175,7 +175,7 @@ package struct Scenario: Codable, Sendable {
         if workloads[.holders] != nil, settings != .defaults {
             let short: Duration = .milliseconds(seed % 3 == 0 ? 500 : 250)
             configuration.electionTimeout = configuration.name == "m1" ? Holders.longElectionTimeout : short
-            // Only some runs use lease checkpoints, because a lease that has one is not renewed at once.
+            // Enable lease checkpoints in only some runs, because a checkpointed lease is not renewed immediately.
             configuration.checkpointsLeases = seed % 4 == 0
         }
         if workloads[.priorities] != nil {
@@ -242,7 +242,8 @@ package struct Scenario: Codable, Sendable {
             case .locks: return Locks(group(), clients: clients)
             case .renewals: return LateRenewals(group(), world, clients: clients)
             case .holders: return Holders(group(), clients: clients)
-            // No member may be at a remote site if the `sicknesses` workload runs, because it requires fast responses.
+            // The `sicknesses` workload requires fast responses, so when it runs too, no member gets a high-latency
+            // link.
             case .priorities: return Priorities(group(), world, mayBeFar: workloads[.sicknesses] == nil)
             case .permissions: return Permissions(group(), clients: clients)
             case .strangers: return UnauthenticatedClients(group(.milliseconds(40)), world, clients: clients)

@@ -9,9 +9,9 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
     case member(MemberFault)
     case watch(WatchFault)
 
-    /// The bugs that the cluster simulation must find. The list omits bugs that only the separate simulations of raft
-    /// and of watches find: whole members never change several voters at once, and hardly ever reach the state that the
-    /// other omitted bugs need.
+    /// The bugs that the cluster simulation must find. Some bugs are left to the separate simulations of raft and of
+    /// watches. A complete member never changes several voters at once, and hardly ever reaches the state that triggers
+    /// the other omitted bugs.
     package static let all: [SeededBug] = {
         let raft = SeededFault.allCases.filter {
             ![.ignoreOutgoingVoters, .manyPendingConfChanges, .changeManyVotersAtOnce].contains($0)

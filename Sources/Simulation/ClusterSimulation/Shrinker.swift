@@ -4,15 +4,15 @@ package enum Shrinker {
     package struct Extent: Sendable, Equatable {
         /// How long clients and faults are active, in virtual seconds.
         package var seconds: Double
-        /// The numbers of the faults that happen, ascending.
+        /// The faults to keep in the run, by `PlannedFault.number`, in ascending order.
         package var faults: [Int]
     }
 
     /// The most runs that one search may perform.
     private static let limit = 150
 
-    /// Shortens the run, and then leaves out groups of faults, from halves down to single ones, as long as it still
-    /// fails.
+    /// Reduces a failing run, keeping each reduction after which the run still fails. It first shortens the run. Then
+    /// it leaves out groups of faults, from half of them down to one at a time.
     /// - Parameters:
     ///   - plan: the faults of the run that has failed.
     ///   - fails: performs a run, and returns whether it fails in the same way.

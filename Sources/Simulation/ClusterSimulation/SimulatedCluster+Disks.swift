@@ -36,7 +36,7 @@ extension SimulatedCluster {
         disks[i] = disk
     }
 
-    /// Makes a member's `n`-th sync from now, and all later disk calls, fail, as when its machine loses power.
+    /// Simulates a power loss at a member's `n`-th sync from now: that sync and all later disk calls fail.
     package func stopDisk(_ i: Int, afterSyncs n: Int) { disks[i].stop(atSync: disks[i].syncCount + n) }
 
     /// Makes writes to some of a member's files fail with ENOSPC, until ``healDisk(_:)``.
@@ -65,7 +65,8 @@ extension SimulatedCluster {
         try AlteredStore.changeRow(of: bucket, in: "data/member/snap/db", on: disks[i], to: value)
     }
 
-    /// Copies the database of `giver` to the path at which `receiver` expects a database that it has fetched.
+    /// Simulates the download of a peer's database: copies the database of `giver` to the path where `receiver` expects
+    /// the download.
     package func storeDatabase(of giver: Int, at receiver: Int) throws {
         let file = try disks[receiver].open(Self.fetchedDatabase, .truncate)
         let database = try self[giver].database()

@@ -47,22 +47,23 @@ package final class SimulatedCluster {
     package var cutLinks: Set<[Int]> = []
     /// The members whose WAL writes do not complete.
     package var stalled: Set<Int> = []
-    /// The members that get no CPU time, and so run no iterations.
+    /// The members that get no CPU time, and so process no events.
     package var paused: Set<Int> = []
     /// The members whose backend thread is busy, so that their backend work waits.
     package var busyBackends: Set<Int> = []
-    /// The buffered appends and snapshots of each member that has stopped reading them, by the member's index.
+    /// For each member that has stopped reading from the network, the appends and snapshots buffered for it.
     package private(set) var unread: [Int: UnreadStream] = [:]
-    /// Whether a member is left waiting after its fetched database has been stored, until `tellFetchedDatabase` is
-    /// called.
+    /// Whether a member that downloads a peer's database learns of the download's end only when the test calls
+    /// `tellFetchedDatabase`.
     package var holdsFetchedDatabases = false
     package private(set) var snapshotsSent = 0
     /// The number of append messages sent, including those without entries.
     package private(set) var appendsSent = 0
     /// The number of raft messages sent, by type.
     package private(set) var messagesSent: [MessageType: Int] = [:]
-    /// The latest apply checksums that each member has published, and the checksums that each pair `[asking, asked]`
-    /// has already exchanged. In a real cluster, peer probes carry them.
+    /// Each member's latest checksums of the data that it has applied, which peers compare to detect divergence.
+    /// `deliveredChecksums` holds what each pair `[asking, asked]` last exchanged. In a real cluster, the checksums
+    /// travel with the periodic probes between peers.
     private var latestChecksums: [Int: PeerChecksums] = [:]
     private var deliveredChecksums: [[Int]: PeerChecksums] = [:]
     private var nextProbe = Instant(nanoseconds: 0)
@@ -74,13 +75,13 @@ package final class SimulatedCluster {
     /// Whether snapshots are lost in transit. `snapshotsLost` counts the lost ones.
     package var losesSnapshots = false
     package private(set) var snapshotsLost = 0
-    /// The members that answer hash requests as etcd does, without Martlet's additional state.
+    /// The members that answer a peer's hash request as etcd does, without the extra fields that Martlet adds.
     package var foreign: Set<Int> = []
     /// The learner promotions that members have forwarded to their leader. Without a ``transport``, the test answers
     /// them.
     package private(set) var promotionsForwarded: [ForwardedPromotion] = []
-    /// The number of divergence reports sent so far. `accusers` has the sender and the receiver of each unanswered
-    /// report.
+    /// How many times a member has told a peer that the peer's data differ. `accusers` holds the sender and the
+    /// receiver of each such report that is still unanswered.
     package private(set) var divergenceReports: UInt64 = 0
     private var accusers: [UInt64: (accuser: Int, accused: Int)] = [:]
     package private(set) var databasesFetched = 0
@@ -90,8 +91,8 @@ package final class SimulatedCluster {
     package var seed: UInt64
     /// A hook that decides when each transmission between members arrives. If it is nil, they arrive at once.
     package var transport: ((Transmission) throws -> Void)?
-    /// Returns whether the network between two members is cut in at least one direction. This applies to the requests
-    /// that are answered directly, without the ``transport``.
+    /// Returns whether the network between two members is cut in at least one direction. It is consulted for peer
+    /// requests that the simulation answers at once, bypassing ``transport``.
     var areSeparated: (Int, Int) -> Bool = { _, _ in false }
     /// The clocks of the members' machines.
     package private(set) var memberClocks: [MemberClock] = []
@@ -199,8 +200,8 @@ package final class SimulatedCluster {
     /// Changes the configuration that a member gets at its next start.
     package func configure(_ i: Int, _ change: (inout MemberConfiguration) -> Void) { change(&configurations[i]) }
 
-    /// Advances the cluster by 10 ms: each member runs one iteration and does its disk work, and then the messages are
-    /// sent.
+    /// Advances the cluster by 10 ms. Each member processes its pending events and does its disk work, and then the
+    /// members' messages are sent.
     package func step() throws {
         for (i, member) in members.enumerated() where !paused.contains(i) { member?.iterate() }
         for (i, member) in members.enumerated() where !stalled.contains(i) { member?.writeLog() }
@@ -222,7 +223,7 @@ package final class SimulatedCluster {
         for item in work { try deliver(item, from: i) }
     }
 
-    /// Returns the responses of leaders to requests that members have forwarded.
+    /// Delivers the leaders' responses to the members that forwarded requests to them.
     package func returnForwardedResponses() throws {
         if forwardedCalls.isEmpty { return }
         for (callID, call) in forwardedCalls.sorted(by: { $0.key < $1.key }) {
@@ -237,8 +238,8 @@ package final class SimulatedCluster {
 
     package static let probeInterval: Duration = .seconds(4)
 
-    /// Gives each running member the apply checksums of its reachable peers, if they have changed since the last
-    /// exchange.
+    /// Gives each running member its reachable peers' checksums of applied data, which it uses to detect divergence.
+    /// Checksums that are unchanged since the last exchange are skipped.
     package func exchangeChecksums() {
         for asking in ids.indices where members[asking] != nil {
             for asked in ids.indices where asked != asking && responder(ids[asked], for: asking) != nil {
@@ -386,8 +387,8 @@ package final class SimulatedCluster {
     private struct ForwardedCall {
         var sender: Int
         var leader: Int
-        /// Converts the leader's response into the report for the sender. The argument is nil if the leader was not
-        /// reached.
+        /// Converts the leader's response into the event that the forwarding member receives. The argument is nil if
+        /// the leader was not reached.
         var report: (Result<[UInt8], EtcdError>?) -> PeerReport
     }
 

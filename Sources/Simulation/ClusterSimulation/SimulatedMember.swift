@@ -13,9 +13,9 @@ internal import PlatformSim
 internal import RaftCore
 package import Simulation
 
-/// A complete member on a simulated disk, in virtual time. It has the same core, WAL writer and backend commits as a
-/// real member, but no threads: the caller runs the work of the three threads with `iterate()`, `writeLog(count:)` and
-/// `writeBackend()`, in any order.
+/// A complete member on a simulated disk, in virtual time. It runs a real member's state machine, WAL writer and
+/// backend commits, but without their three threads. The caller does each thread's work by calling `iterate()`,
+/// `writeLog(count:)` and `writeBackend()`, in any order.
 package final class SimulatedMember {
     package let disk: any Disk
     /// The time of the simulation.
@@ -40,23 +40,26 @@ package final class SimulatedMember {
     package private(set) var isReady = false
     /// The number of times that the WAL has been cut to begin a new segment.
     package private(set) var cuts = 0
-    /// When the next iteration is due if no event arrives.
+    /// When `iterate()` must next be called, even if no event arrives.
     package private(set) var wakeAt: Instant?
     package private(set) var failure: MemberError?
     package private(set) var responses: [UInt64: Result<[UInt8], EtcdError>] = [:]
-    /// The age of the state from which each bounded-staleness read was answered, by call ID.
+    /// For each read that accepts data up to a given age, the age of the data that it got, by call ID.
     package private(set) var ages: [UInt64: StateAge] = [:]
     /// The cursor for the next part of each streamed range response, by call ID.
     package private(set) var cursors: [UInt64: RangeCursor] = [:]
-    /// The highest ``ResponseBatch/revokedPinRevision`` so far.
+    /// The highest revision at which the member has stopped keeping history for responses that are sent in parts. See
+    /// ``ResponseBatch/revokedPinRevision``.
     package private(set) var revokedPinRevision: Int64 = 0
-    /// The planned ranges whose records have not been read yet. In a real server, separate threads read them.
+    /// The range requests that the member has prepared, but whose records have not been read from the backend yet. In a
+    /// real server, separate threads read those records.
     package private(set) var plans: [(callID: UInt64, plan: RangePlan)] = []
-    /// Whether planned ranges wait for a call of ``readPlans(limit:)``, instead of being read after each iteration.
+    /// Whether prepared range requests wait for the test to call ``readPlans(limit:)``. Otherwise `iterate()` completes
+    /// them.
     package var holdsPlans: Bool = false
-    /// The request stages that arrived in a batch without the response that they belong to.
+    /// The timing records of writes that the member emitted in a different batch than the write's response.
     package private(set) var strayStages: [RequestStages] = []
-    /// Messages for the watches of the clients.
+    /// The pending messages from the member to the code that serves its clients' watches.
     package private(set) var watchMessages: [FeedMessage] = []
     package private(set) var statistics: MemberStatistics?
     package private(set) var lines: [LogLine] = []
@@ -115,8 +118,8 @@ package final class SimulatedMember {
         return core.iterate(&events, now: machineClock.now()).statistics.last?.value
     }
 
-    /// Runs one iteration of the core. The work that it produces for the other threads waits for `writeLog` and
-    /// `writeBackend`.
+    /// Lets the member's state machine process its pending events once. The resulting disk work stays queued until
+    /// `writeLog` and `writeBackend` are called.
     package func iterate() {
         var output = core.iterate(&events, now: machineClock.now())
         wakeAt = output.wakeAt
@@ -160,7 +163,7 @@ package final class SimulatedMember {
         if !holdsPlans { readPlans() }
     }
 
-    /// Reads the records of all planned ranges, as a real server's range threads do.
+    /// Completes all prepared range requests by reading their records, as a real server's reader threads do.
     package func readPlans(limit: Int = .max) {
         for (callID, plan) in plans {
             if let (response, next) = plan.read(limit: limit) {
@@ -248,8 +251,8 @@ package final class SimulatedMember {
         return try copy.read(at: 0, count: Int(copy.size))
     }
 
-    /// Returns the member's answer to a peer's request for its hash. With `isForeign` it answers as etcd does, without
-    /// its state.
+    /// Returns the member's answer to a peer's request for its key-value hash. With `isForeign` it answers as etcd
+    /// does, without the extra fields that Martlet adds.
     package func hash(at revision: Int64, isForeign: Bool) -> PeerHash {
         let store = core.applier.store
         let answer: PeerHash.Answer

@@ -16,7 +16,7 @@ package import Simulation
 /// finally the responses that the clients got are checked. Start one with `SimulationRun.run`.
 package final class SimulationRun {
     package struct Options {
-        /// The numbers of the planned faults that happen; nil for all of them.
+        /// The faults to inject, by `PlannedFault.number`; nil for all planned faults.
         package var faults: Set<Int>?
         /// How long clients and faults are active, in virtual seconds; nil for the scenario's.
         package var seconds: Double?
@@ -25,13 +25,13 @@ package final class SimulationRun {
         package var trace: ((String) -> Void)?
         /// Called after each virtual second in which clients and faults are active.
         package var progress: ((_ seconds: Int) -> Void)?
-        /// A virtual time, and a callback that receives the outcome up to that time. Setting it changes neither the run
-        /// nor its hash.
+        /// A virtual time, and a callback that receives the run's outcome up to that time. Setting this does not affect
+        /// the run or its determinism hash.
         package var interim: (time: Instant, receive: (Outcome) -> Void)?
         /// A bug to inject into the members. It has an effect only in `DEBUG` builds.
         package var bug: SeededBug?
-        /// Whether the members follow the health policy. It is false in the control run that `SharedDelays` compares
-        /// with.
+        /// Whether a degraded member refuses clients and gives up its leadership. The `SharedDelays` workload is run a
+        /// second time with this off, for comparison.
         var followsHealthPolicy: Bool = true
 
         package init() {}
@@ -45,7 +45,7 @@ package final class SimulationRun {
         /// The counts of the clients' operations and of the faults, by name.
         package var counts: [String: Int]
         package var virtualTime: Duration
-        /// The events that the timeline picture shows.
+        /// The events to draw in the run's SVG timeline.
         package var events: [(time: Instant, event: RunLog.Event)]
         package var members: Int
         /// The operations on single keys.
@@ -74,7 +74,8 @@ package final class SimulationRun {
         progress = options.progress
         plan = Self.plan(scenario, seed: seed, seconds: seconds).filter { options.faults?.contains($0.number) ?? true }
         var watchLimits = WatchLimits()
-        // Small watch limits make slow clients and short event histories occur in short runs.
+        // Use small watch limits, so that even a short run has watchers that fall behind and event buffers that
+        // overflow.
         watchLimits.logBytes = 20_000
         watchLimits.unsentBytes = 400
         watchLimits.responseBytes = 300

@@ -10,11 +10,12 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// Serves the watches of one simulated member's clients. It drives a ``Watch/WatchHub`` as the real server does on an
-/// event loop. Each stream has one watch.
+/// Serves the watches of one simulated member's clients. It drives a ``Watch/WatchHub``, which matches changes to
+/// watches, just as each event loop of the real server does. Each stream has one watch.
 final class WatchServer {
     private struct Client {
-        /// A unique number for this stream. The hub reuses stream numbers while old responses may still be in flight.
+        /// A number for this stream that is never reused. `WatchHub` reuses its own stream numbers while old responses
+        /// may still be in flight.
         var serial: Int
         var receive: (WatchStreamEvent) throws -> Void
         /// The arrival time of the latest response. Later responses arrive after it, so that they stay in order.
@@ -54,8 +55,9 @@ final class WatchServer {
         hub.close(stream)
     }
 
-    /// Queues a response that reaches the client at `time`. Returns when the client will have read it, with the
-    /// stream's serial number and the client's handler; nil if the stream is closed.
+    /// Queues a watch response that reaches the client at `time`.
+    /// - Returns: the time by which the client will have read the response, the stream's unique number, and the
+    ///   client's callback; nil if the stream is closed.
     fileprivate func arrival(
         on stream: Int, _ time: Instant
     ) -> (time: Instant, serial: Int, receive: (WatchStreamEvent) throws -> Void)? {
@@ -71,15 +73,15 @@ final class WatchServer {
 
     fileprivate func isOpen(_ stream: Int, _ serial: Int) -> Bool { clients[stream]?.serial == serial }
 
-    /// Ends a stream.
-    /// - Returns: the client's handler; nil if the stream is closed.
+    /// Ends a watch stream.
+    /// - Returns: the callback that receives the stream's events; nil if the stream was already closed.
     fileprivate func end(_ stream: Int) -> ((WatchStreamEvent) throws -> Void)? {
         defer { close(stream) }
         return clients[stream]?.receive
     }
 
-    /// Ends all streams.
-    /// - Returns: the clients' handlers, ordered by stream.
+    /// Ends all watch streams.
+    /// - Returns: the callbacks that receive the streams' events, ordered by stream.
     func endAll() -> [(WatchStreamEvent) throws -> Void] {
         let streams = clients.keys.sorted()
         let receivers = streams.compactMap { clients[$0]?.receive }
@@ -137,7 +139,7 @@ extension World {
         return watches
     }
 
-    /// Passes the member's messages on to its watches.
+    /// Passes the changes and other messages that member `i` has published to the watches of its clients.
     func serveWatches(of i: Int, _ member: SimulatedMember) {
         if member.watchMessages.isEmpty { return }
         for message in member.takeWatchMessages() {
@@ -154,7 +156,8 @@ extension World {
         }
     }
 
-    /// Lets a member's watches catch up, then sends their requests to the member and their responses to the clients.
+    /// Lets the watches at member `i` catch up. Then passes the watches' requests to the member, and the watch
+    /// responses to the clients.
     private func forwardWatches(of i: Int) {
         guard let member = cluster.members[i], let watches = machines[i].watches else { return }
         watches.hub.work()

@@ -64,7 +64,8 @@ extension World {
         }
         scheduler.schedule(after: timeout) { [unowned self] in
             guard let call = calls.take(id) else { return }
-            // A member that does not serve clients may be holding the call, so cancel it, as the real server does.
+            // The call has timed out. A member that is not serving clients may still have it queued, so cancel it, as
+            // the real server does.
             if let member = cluster.members[i], !member.core.state.servesClients {
                 member.post([ClientRequest(callID: id, body: .cancel)])
                 wake(i)
@@ -75,10 +76,11 @@ extension World {
 
     private func finish(_ id: UInt64, _ result: CallResult) throws { try calls.take(id)?.done(result) }
 
-    /// Sends the responses of an iteration to their clients.
+    /// Sends the pending responses of member `i` to its clients.
     func deliverResponses(of i: Int, _ member: SimulatedMember) {
         if member.responses.isEmpty { return }
-        // Responses to requests that peers have forwarded have higher IDs. They stay for `returnForwardedResponses`.
+        // IDs from `firstForwardedCall` on belong to requests that peers forwarded. Leave those responses for
+        // `returnForwardedResponses`.
         for id in member.responses.keys.sorted() where id < SimulatedCluster.firstForwardedCall {
             guard let response = member.takeResponse(id) else { continue }
             let result = response.mapError { CallFailure.refused($0) }

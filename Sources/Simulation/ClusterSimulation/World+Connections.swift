@@ -52,8 +52,8 @@ extension World {
         }
     }
 
-    /// Calls `report` with `peer` after a delay, if the peer's process is still the same and no fault separates it from
-    /// member `i`.
+    /// Tells `peer` about its connection to member `i`, by calling `report` after a delay. The call is skipped if the
+    /// peer's process has ended since, or if a fault separates the two members.
     private func report(
         to peer: Int, of i: Int, after latency: ClosedRange<Duration>,
         _ report: @escaping (SimulatedMember, any Clock) -> Void

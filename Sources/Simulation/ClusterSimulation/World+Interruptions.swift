@@ -7,7 +7,7 @@ internal import PlatformSim
 enum DiskOperation {
     case snapshot, restore, logCut, membershipChange, reclaim, start
 
-    /// The most disk changes between the operation's first step and its last, including the changes of other threads.
+    /// An upper bound on the number of disk changes during this operation, including those that other threads make.
     var steps: Int {
         switch self {
         case .snapshot, .logCut, .reclaim: 8
@@ -36,13 +36,13 @@ struct Interruption {
     var steps: Int
     /// The policy for which unsynced data survive; nil if only the process is killed and its machine keeps running.
     var policy: CrashPolicy?
-    /// Whether the member's disk has the crash point.
+    /// Whether the member's simulated disk has already been told where to stop for this crash.
     var isPlaced = false
 }
 
 extension World {
-    /// Registers a crash for a member's next such operation, unless another crash already waits for that operation of
-    /// that member.
+    /// Plans a crash during a member's next disk operation of the given kind. Does nothing if a crash is already
+    /// planned for the same member and kind.
     func add(_ interruption: Interruption) {
         if interruptions.contains(where: { $0.operation == interruption.operation && $0.member == interruption.member })
         {
@@ -51,12 +51,13 @@ extension World {
         interruptions.append(interruption)
     }
 
-    /// Adds to a member's disk the crash points of the operations that the member can begin next.
+    /// Tells member `i`'s disk where to stop for each planned crash whose operation the member can begin next.
     func placeCrashPoints(at i: Int) {
         let member = cluster.members[i]
         for (place, interruption) in interruptions.enumerated() where !interruption.isPlaced {
             let operation = interruption.operation
-            // No fault targets a new member yet, so any pending crash in start-up may hit its first start.
+            // Faults are never planned for a member before it joins, so let its first start take any pending start-up
+            // crash.
             let isNew = operation == .start && machines[i].process == 0
             guard interruption.member == i || isNew else { continue }
             let isNear =
@@ -74,7 +75,8 @@ extension World {
         }
     }
 
-    /// Removes the crash points from a member's disk. Its interruptions stay pending for its next process.
+    /// Makes member `i`'s disk forget where to stop for planned crashes. The crashes stay planned for the member's next
+    /// process.
     func removeCrashPoints(at i: Int) {
         for place in interruptions.indices where interruptions[place].member == i {
             interruptions[place].isPlaced = false
@@ -82,7 +84,7 @@ extension World {
         cluster.disks[i].clearCrashPoints()
     }
 
-    /// Ends the process of a member whose disk has reached a crash point.
+    /// Ends member `i`'s process if its disk has stopped at a planned crash.
     /// - Returns: whether the process was ended.
     func endIfInterrupted(_ i: Int) -> Bool {
         guard !interruptions.isEmpty, let number = cluster.disks[i].reachedCrashPoint,
@@ -95,7 +97,7 @@ extension World {
         return true
     }
 
-    /// Drops all pending interruptions. A member that has already reached a crash point still crashes.
+    /// Cancels all planned crashes. A member whose disk has already stopped at one still crashes.
     func cancelInterruptions() {
         for i in members where !endIfInterrupted(i) { removeCrashPoints(at: i) }
         interruptions = []

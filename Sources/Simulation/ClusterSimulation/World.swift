@@ -23,7 +23,7 @@ package final class World {
         var process = 0
         /// Whether the process is paused, as by SIGSTOP or a frozen machine.
         var isPaused = false
-        /// When the member's next iteration is planned.
+        /// When the member is next scheduled to process its events.
         var nextIteration: Instant?
         var logIsBusy = false
         var backendIsBusy = false
@@ -32,7 +32,8 @@ package final class World {
         /// The time that a WAL write and sync takes, and the time that a backend commit takes.
         var logLatency = World.usualLogLatency
         var backendLatency = World.usualBackendLatency
-        /// Whether the WAL and backend latencies are multiplied by `SeededGenerator.longTailedFactor(for:)`.
+        /// Whether WAL and backend latencies are occasionally much longer; see
+        /// `SeededGenerator.longTailedFactor(for:)`.
         var hasLongTail: Bool = false
         /// The threads whose disk calls do not complete.
         var stalled: Set<DiskThread> = []
@@ -51,7 +52,7 @@ package final class World {
 
     static let usualLogLatency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(1_500))
     static let usualBackendLatency: ClosedRange<Duration> = .microseconds(500)...(.milliseconds(8))
-    /// The delay between the arrival of an event and the iteration that handles it.
+    /// The delay between an event's arrival at a member and its processing.
     private static let wakeLatency: ClosedRange<Duration> = .microseconds(50)...(.microseconds(400))
 
     package let scheduler: Scheduler
@@ -78,7 +79,7 @@ package final class World {
     var farMember: (member: Int, latency: Duration)?
     /// The planned crashes that wait for a member to begin a certain disk operation.
     var interruptions: [Interruption] = []
-    /// Called when one of the `interruptions` has ended a member's process.
+    /// Called when a crash that was planned for a disk operation has ended a member's process.
     var onInterruption: ((Int, PlannedFault) -> Void)?
     /// The greatest commit index that a member has known.
     private var committed = LogIndex.zero
@@ -142,7 +143,7 @@ package final class World {
 
     // MARK: Iterations
 
-    /// Schedules an iteration of a member, because an event has arrived for it.
+    /// Schedules member `i` to process its events shortly, because one has just arrived.
     func wake(_ i: Int) { plan(i, at: now + draw(Self.wakeLatency)) }
 
     private func plan(_ i: Int, at time: Instant) {
@@ -150,7 +151,7 @@ package final class World {
         machines[i].nextIteration = time
         let process = machines[i].process
         scheduler.schedule(at: time) { [unowned self] in
-            // An earlier iteration has replaced this one, or the process has ended.
+            // Skip this wake-up if the member's process has ended, or if an earlier wake-up was scheduled in its place.
             guard machines[i].process == process, machines[i].nextIteration == time else { return }
             machines[i].nextIteration = nil
             try iterate(i)
@@ -214,8 +215,8 @@ package final class World {
         }
     }
 
-    /// Calls `finish` after a simulated disk latency. While the thread is stalled or the process is paused, the call is
-    /// postponed.
+    /// Calls `finish` after a simulated disk latency. The call is postponed while `thread` is stalled or member `i`'s
+    /// process is paused.
     private func finishLater(
         _ i: Int, _ thread: DiskThread, _ latency: ClosedRange<Duration>, _ finish: @escaping () -> Void
     ) {
@@ -434,8 +435,8 @@ package final class World {
         guard let i = leader, cluster[i].core.committedIndex == committed, canStopCleanly(i) else { return false }
         try stop(i)
         for other in members where other != i { retire(other) }
-        // The forced configuration changes replace uncommitted entries of the same term, so forget the entries sent so
-        // far.
+        // Forget the entries recorded for the log matching check. `--force-new-cluster` replaces uncommitted entries by
+        // configuration changes of the same term, which would look like a violation.
         entries = SentEntries()
         cluster.configure(i) { $0.forcesNewCluster = true }
         log.note("m\(i) forces a new cluster")

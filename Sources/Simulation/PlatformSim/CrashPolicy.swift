@@ -9,8 +9,8 @@ package enum CrashPolicy: Sendable, Hashable, CustomStringConvertible {
     case loseUnsynced
     /// All unsynced changes survive, as after a crash of the process alone.
     case keepUnsynced
-    /// A random number of changes survive, taken in the given order. Of the next change, a random set of sectors
-    /// survives.
+    /// The unsynced changes reach the disk in `order`, and the power fails after a random number of them. Of the change
+    /// then being written, a random set of sectors survives.
     case partial(seed: UInt64, order: WritebackOrder)
 
     /// The order in which the changes were written back.
@@ -42,7 +42,8 @@ package enum CrashPolicy: Sendable, Hashable, CustomStringConvertible {
 struct CrashFilter {
     private enum Rule {
         case all(Bool)
-        /// Keeps the changes with these sequence numbers, and the one at `torn` in part.
+        /// The unsynced changes with sequence numbers in this range survive the crash. The change numbered `torn`
+        /// survives in part.
         case range(ClosedRange<Int>?, torn: Int)
         case scattered
     }
@@ -50,7 +51,7 @@ struct CrashFilter {
     private let rule: Rule
     private var random: SeededGenerator
 
-    /// - Parameter sequence: the numbers of all unsynced changes, ascending.
+    /// - Parameter sequence: the sequence numbers of all unsynced changes, ascending.
     init(_ policy: CrashPolicy, sequence: [Int]) {
         switch policy {
         case .loseUnsynced:
@@ -78,7 +79,7 @@ struct CrashFilter {
         }
     }
 
-    /// Whether one atomic part of the change survives.
+    /// Returns whether one atomic part, such as a sector, of the change numbered `sequence` survives the crash.
     mutating func keeps(_ sequence: Int) -> Bool {
         switch rule {
         case .all(let keep): keep

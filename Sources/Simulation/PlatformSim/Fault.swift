@@ -53,13 +53,16 @@ package struct Fault: Sendable {
 package struct CrashPoint: Sendable {
     /// An identifier that the caller chooses. `SimDisk.reachedCrashPoint` reports it.
     package var id: Int
-    /// The operation and the path substring of the call that starts the countdown; nil once the countdown has started.
+    /// The disk call from which `changesLeft` counts down to the crash, given by its operation and a substring of its
+    /// path. It is nil once that call has happened.
     private var beginning: (operation: Fault.Operation, path: String)?
     private var changesLeft: Int
 
+    /// Creates a point at which a simulated disk stops.
     /// - Parameters:
-    ///   - changes: how many calls that change or sync something still succeed.
-    ///   - beginning: the first call that counts; nil for the next one.
+    ///   - id: any number that identifies this point.
+    ///   - changes: how many calls that change or sync the disk succeed before it stops.
+    ///   - beginning: the call at which to start counting; nil to start at the next call.
     package init(id: Int, afterChanges changes: Int, from beginning: (operation: Fault.Operation, path: String)? = nil)
     {
         precondition(changes >= 0, "a crash point before the first call")

@@ -21,7 +21,8 @@ extension FileSystem {
         change([.init(directory: directory, name: name, node: nil)])
     }
 
-    /// Whether another description's lock forbids a read or a write, as SMB's mandatory locks do.
+    /// Whether a lock held through another open file description forbids a read or a write, as SMB's mandatory locks
+    /// do.
     func isLockedOut(_ description: Int, of node: Int, writing: Bool) -> Bool {
         !isLocal && file(node)?.locks.contains { $0.description != description && (writing || !$0.isShared) } == true
     }

@@ -109,7 +109,7 @@ struct FileSystem: Sendable {
         if case .file(let file) = nodes[node] { file } else { nil }
     }
 
-    /// Changes a file in place; it is removed from the dictionary during the change, so nothing is copied.
+    /// Lets `body` change a file in place. The file is taken out of `nodes` meanwhile, to avoid a copy-on-write.
     mutating func withFile<R, E: Error>(_ node: Int, _ body: (inout FileNode) throws(E) -> R) throws(E) -> R {
         guard case .file(var file) = nodes.removeValue(forKey: node) else {
             preconditionFailure("node \(node) is not a file")

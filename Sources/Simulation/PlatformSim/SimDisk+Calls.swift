@@ -84,8 +84,8 @@ extension SimDisk {
             }
             if let old = state.entries(of: to.directory)?[to.name], old != node {
                 try SimDisk.checkReplaceable(old, by: node, in: state, path: both)
-                // Like the SMB client, remove an open target. The rename then still fails, because the target's name
-                // lingers.
+                // If the rename's target is open, unlink it, as the SMB client does. The rename then still fails,
+                // because an open file keeps its name until it is closed.
                 if state.isBusy(old) { state.unlink(old, named: to.name, in: to.directory) }
             }
             let hasOpenFile: Bool = state.entries(of: node) != nil && state.isBusy(node)

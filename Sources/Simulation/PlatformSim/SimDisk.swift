@@ -50,10 +50,11 @@ package final class SimDisk: Disk {
     /// Makes all further calls fail with `.stopped`.
     package func stop() { state.withLock { $0.stopped = true } }
 
-    /// Adds a crash point. Once any crash point is reached, all calls fail with `.stopped` and do nothing.
+    /// Adds a point at which the disk stops, as if the process had crashed. From then on, all calls fail with
+    /// `.stopped` and do nothing.
     package func add(_ point: CrashPoint) { state.withLock { $0.crashPoints.append(point) } }
 
-    /// The ID of the crash point at which the disk has stopped.
+    /// The ID of the `CrashPoint` at which the disk has stopped; nil if it has reached none.
     package var reachedCrashPoint: Int? { state.withLock { $0.reachedCrashPoint } }
 
     /// Removes all crash points. A disk that has stopped at one works again.
@@ -200,7 +201,8 @@ package final class SimDisk: Disk {
 }
 
 extension SimDisk {
-    /// Always fails, because simulated files have no times. Only TLS asks for stamps, and it is not simulated.
+    /// Always fails, because simulated files have no timestamps. Only the TLS code calls this, and TLS is not
+    /// simulated.
     package func stamp(_ path: String) throws(DiskError) -> FileStamp {
         throw DiskError(.system(errno: 95, text: "operation not supported"), operation: "stat", path: path)
     }

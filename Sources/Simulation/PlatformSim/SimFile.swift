@@ -122,8 +122,8 @@ final class SimFile: DiskFile {
                     $0.description != description && ($0.kind == kind || !isLocal) && (writable || !$0.isShared)
                 }
                 guard !conflicts else { throw DiskError(.locked, operation: name, path: path) }
-                // SMB would grant this lock, and the next page fault in the other mapping would kill the process. The
-                // simulation fails the lock instead.
+                // SMB would grant an exclusive lock while the file is mapped through another descriptor, and the next
+                // page fault in that mapping would kill the process. The simulation refuses the lock instead.
                 if !isLocal, writable,
                     file.mappedDescriptions.contains(where: { $0 != description && file.descriptions.contains($0) })
                 {

@@ -92,7 +92,8 @@ struct FileNode: Sendable {
         pending = []
     }
 
-    /// Writes only the changes since `clean` to the disk, in whole sectors.
+    /// Copies the pending changes to the durable content, in whole sectors. Changes that a failed sync dropped are not
+    /// pending, and so are not copied.
     private mutating func writeBack() {
         for change in pending {
             switch change.kind {
@@ -156,7 +157,8 @@ struct FileNode: Sendable {
     func image(_ filter: inout CrashFilter) -> SparseBytes {
         var bytes = durable
         var memory = clean ?? durable
-        // The size is separate metadata: data can be beyond it, and become visible when a later size survives.
+        // A file's size survives a crash separately from its data. Data beyond the size become visible if a later size
+        // change survives.
         var size = durable.size
         for change in pending {
             switch change.kind {
@@ -189,12 +191,12 @@ struct DirectoryNode: Sendable {
     var durable: [String: Int] = [:]
 }
 
-/// An unsynced change of directories: all of its assignments survive a crash, or none.
+/// An unsynced change of one or more directory entries. A crash keeps all of it or none of it.
 struct DirectoryChange: Sendable {
     struct Assignment: Sendable {
         var directory: Int
         var name: String
-        /// The new node of the name; nil removes the name.
+        /// The file or directory to which `name` now refers; nil if the name is removed.
         var node: Int?
     }
 

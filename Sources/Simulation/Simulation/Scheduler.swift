@@ -19,8 +19,8 @@ public final class Scheduler {
         func precedes(_ other: Event) -> Bool { (time, order) < (other.time, other.order) }
     }
 
-    /// A wrapper for a scheduled closure. Swift would wrap a bare closure in an array in a second closure, with an
-    /// allocation.
+    /// Wraps a scheduled closure. To store a closure directly in an array, Swift would allocate a second closure around
+    /// it.
     private struct Action { var run: () throws -> Void }
 
     public let clock: ManualClock

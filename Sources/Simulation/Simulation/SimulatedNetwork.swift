@@ -18,7 +18,7 @@ public struct SimulatedNetwork: Sendable {
     public struct Link: Sendable {
         /// The least and the greatest time that a message takes.
         public var latency: ClosedRange<Duration> = .microseconds(100)...(.microseconds(600))
-        /// Whether each latency is multiplied by `SeededGenerator.longTailedFactor(for:)`.
+        /// Whether latencies are occasionally much longer; see `SeededGenerator.longTailedFactor(for:)`.
         public var hasLongTail: Bool = false
         /// How many of a thousand messages are lost, arrive twice, or arrive behind later ones.
         public var lost = 0

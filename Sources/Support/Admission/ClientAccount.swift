@@ -3,8 +3,9 @@
 /// for its responses.
 ///
 /// This is a pure state machine. Streams are identified by their slot numbers, and times are in nanoseconds. A
-/// request's *credit* is the size to which its buffer may grow. A connection's *share* is the part of a memory pool
-/// that ``MemoryLevel`` allows it. See docs/internals/network.md, "Admission".
+/// request's *credit* is the size to which its buffer may grow. Client memory is divided into *pools*, such as those
+/// for requests and for responses. A connection's *share* is the part of a pool that ``MemoryLevel`` allows it. See
+/// docs/internals/network.md, "Admission".
 ///
 /// Invariants:
 /// 1. `held` counts only bytes that are allocated or reserved. A length that a client has merely announced limits only
@@ -14,8 +15,8 @@
 ///    time.
 /// 4. Invariants 2 and 3 hold until a pool runs out. Then the stalled streams of the connections that hold the most
 ///    memory are ended.
-/// 5. A request stays in its lane's `queue` until the service gets it. From then on it counts as work, if the service
-///    calls ``count(work:times:)``.
+/// 5. A request stays queued until it is passed to the gRPC service. From then on its memory is counted only if the
+///    service calls ``count(work:times:)``.
 public struct ClientAccount: Sendable {
     /// A unary request whose length is known.
     public struct Request: Sendable {
@@ -29,17 +30,18 @@ public struct ClientAccount: Sendable {
     }
 
     struct Stream {
-        /// A serial number that distinguishes this request's queue entry from the entries of earlier streams in the
-        /// same slot. It is 0 while the request is not queued.
+        /// A serial number for this request's entry in the admission queue; 0 while it is not queued. Streams reuse
+        /// slots, so the slot alone would also match the entries of earlier streams.
         var ticket: Int = 0
         var request: Request = Request()
         /// The size that the request's buffer may have.
         var credit: Int = 0
-        /// The time at which the request began or last got credit, and the connection's `received` count at that time.
+        /// When the request began or its buffer was last allowed to grow, and how many request bytes the connection had
+        /// received by then.
         var credited: (time: Int64, received: Int) = (0, 0)
         /// The bytes of input and of output that the stream has in memory.
         var input: Int = 0, output: Int = 0
-        /// The bytes of the response pool that are granted to the current output, and reserved for the next output.
+        /// The bytes of response memory granted to the stream's current output, and reserved for its next output.
         var granted: Int = 0, reserved: Int = 0
         /// The time at which the client last made progress, and the bytes that it has sent or read since then.
         var since: Int64 = 0, moved: Int = 0
@@ -47,7 +49,7 @@ public struct ClientAccount: Sendable {
         var waitsForCredit: Bool { request.arrived >= credit && request.arrived < request.length }
         var awaitsInput: Bool { input + credit > 0 && !waitsForCredit && !request.isComplete }
         var responseBytes: Int { min(granted, output) + reserved }
-        /// The bytes of input beyond the stream's credit, plus the bytes of output beyond its grant.
+        /// The bytes of input and output that the stream holds beyond the memory granted to it.
         var uncredited: Int { max(0, input - credit) + max(0, output - granted) }
 
         func isStalled(at now: Int64) -> Bool {
@@ -55,21 +57,22 @@ public struct ClientAccount: Sendable {
         }
     }
 
-    /// A queue of requests that wait for admission. Short and long requests have separate lanes, so that a flood of one
+    /// A queue of requests that wait for memory. Short and long requests have separate queues, so that a flood of one
     /// kind does not block the connection's calls of the other kind.
     private struct Lane {
         /// The queued requests, oldest first. The queue may still have entries of requests that have ended.
         var queue: [(slot: Int, ticket: Int)] = []
         var work: Int = 0
-        /// Whether a request in this lane is waiting for memory.
+        /// Whether a request in this queue is waiting for memory.
         var isWaiting: Bool = false
-        /// The time at which the last byte of a request in this lane arrived.
+        /// When bytes last arrived for any request in this queue.
         var since: Int64 = 0
     }
 
     public private(set) var held: MemoryUsage = MemoryUsage()
-    /// Whether every request gets a flow-control window for its whole length. The connection sets this once
-    /// ``isJammed(at:)`` is true. Input beyond a request's credit then counts as ``MemoryUsage/uncredited``.
+    /// Whether every request gets a flow-control window for its whole length, even without memory granted for it. The
+    /// connection sets this to break the deadlock that ``isJammed(at:)`` detects. Input beyond the granted memory then
+    /// counts as ``MemoryUsage/uncredited``.
     public var opensAllWindows: Bool = false
     private let budget: ClientLimits.Budget
     private let largestMessage: Int
@@ -77,7 +80,7 @@ public struct ClientAccount: Sendable {
     private var lanes: InlineArray<2, Lane> = InlineArray(repeating: Lane())
     private var tickets: Int = 0
     private var received: Int = 0
-    /// Whether a reservation has failed for a stream that has no output in memory.
+    /// Whether a stream with no output in memory has been denied memory for its next response.
     private var lacksResponseCapacity: Bool = false
 
     public init(_ budget: ClientLimits.Budget, largestMessage: Int) {
@@ -108,15 +111,16 @@ public struct ClientAccount: Sendable {
     /// Counts memory that is not part of a message, such as headers. Pass a negative number to release that memory.
     public mutating func count(uncredited bytes: Int) { held.uncredited += bytes }
 
-    /// Counts the memory of a call that the service is working on. Pass 1 for `times` when the call begins, and -1 when
-    /// it ends.
+    /// Counts the memory of a call that the gRPC service is processing. Pass 1 for `times` when the call begins, and -1
+    /// when it ends.
     public mutating func count(work requestBytes: Int, times: Int) {
         let bytes: Int = times * (requestBytes + ClientLimits.callBytes)
         lanes[Self.lane(of: requestBytes)].work += bytes
         held.requests += bytes
     }
 
-    /// Returns whether a stream must be refused because too much input has arrived without credit.
+    /// Returns whether a stream must be refused because its connection holds too much input for which no memory was
+    /// granted.
     public func isExcessive(_ slot: Int, _ level: MemoryLevel) -> Bool {
         held.uncredited > level.uncreditedShare && streams[slot].input > buffer(of: slot)
     }
@@ -139,7 +143,8 @@ public struct ClientAccount: Sendable {
 
     // MARK: Requests
 
-    /// Returns the size that a request's buffer may have: its credit, plus space for gRPC's message prefix.
+    /// Returns the size that a request's buffer may have: the bytes granted to it, plus space for gRPC's message
+    /// prefix.
     public func buffer(of slot: Int) -> Int {
         streams[slot].credit > 0 ? streams[slot].credit + ClientLimits.narrowWindow : 0
     }
@@ -150,11 +155,11 @@ public struct ClientAccount: Sendable {
         return isOpen ? streams[slot].request.length + ClientLimits.narrowWindow : buffer(of: slot)
     }
 
-    /// Whether a request is waiting, so that ``admit(_:at:into:)`` must be called again even if no input arrives.
+    /// Whether a request is waiting for memory. If so, call ``admit(_:at:into:)`` again even if no input arrives.
     public var isWaiting: Bool { lanes[0].isWaiting || lanes[1].isWaiting }
 
-    /// Returns whether new streams should get narrow flow-control windows. Each waiting request can fill its initial
-    /// window, and those bytes add up.
+    /// Returns whether new streams should get small flow-control windows. Otherwise each request that waits for memory
+    /// could fill a full-size initial window, and those bytes add up.
     public func needsNarrowWindows(hasThem: Bool) -> Bool {
         isWaiting && (hasThem || held.uncredited > 2 * budget.streamWindow)
     }
@@ -173,15 +178,15 @@ public struct ClientAccount: Sendable {
         lanes[lane].queue.append((slot, tickets))
     }
 
-    /// Admits queued requests, oldest first, as long as the connection can finish them within its share. Admitting more
-    /// would fill the share with partial requests. O(admitted requests).
-    /// - Parameter slots: receives the slots of the complete requests that go to the service, and of the incomplete
-    ///   requests whose flow-control windows have grown.
+    /// Admits queued requests, oldest first, as long as they fit completely into the connection's share of memory.
+    /// Admitting more would fill that share with partial requests. O(admitted requests).
+    /// - Parameter slots: receives the streams that may proceed. Each has either a complete request to process, or an
+    ///   incomplete request whose flow-control window has grown.
     public mutating func admit(_ level: MemoryLevel, at now: Int64, into slots: inout [Int]) {
         var level: MemoryLevel = level
         for lane in 0..<2 where lanes[lane].isWaiting || !lanes[lane].queue.isEmpty {
-            // `begun` is the memory that the older requests will hold once they have fully arrived. `promised` is the
-            // part of that memory which `level` does not count yet.
+            // `begun` is the memory that the requests earlier in the queue will hold once they have fully arrived.
+            // `promised` is the part of that memory which `level` does not count yet.
             var begun: Int = lanes[lane].work
             var promised = 0
             var seen = 0
@@ -223,7 +228,7 @@ public struct ClientAccount: Sendable {
         }
     }
 
-    /// Removes a request from its lane and releases its credit.
+    /// Removes a request from the admission queue, and releases the memory granted to its buffer.
     public mutating func withdraw(_ slot: Int) {
         change(slot) {
             $0.ticket = 0
@@ -253,18 +258,20 @@ public struct ClientAccount: Sendable {
         return hasCapacity || bytes <= former
     }
 
-    /// Sets a stream's reservation without checking the limits, for bytes that are already in memory.
+    /// Reserves `bytes` for a stream's output without checking the limits, because they are already in memory.
     public mutating func hold(_ bytes: Int, for slot: Int) { change(slot) { $0.reserved = bytes } }
 
-    /// Counts all of a stream's output as granted. Call this after re-encoding has made the output larger.
+    /// Grants memory for all of a stream's current output, without checking the limits. Call this after re-encoding has
+    /// made the output larger.
     public mutating func grantOutput(of slot: Int) { change(slot) { $0.granted = $0.output } }
 
-    /// Accounts for output that cannot wait for memory, and ends the stream's reservation.
-    /// - Returns: false when the call is to be refused.
+    /// Accounts for output that has already been produced, and so cannot wait for memory. It takes the place of any
+    /// memory reserved for the stream.
+    /// - Returns: false if the call must be refused.
     public mutating func queue(_ bytes: Int, in slot: Int, _ level: MemoryLevel) -> Bool {
         let stream: Stream = streams[slot]
         if stream.reserved == 0, stream.output + bytes <= stream.granted { return true }
-        // A long response to a write cannot be produced again later, so it may exceed its connection's share.
+        // A long response to a write cannot be produced again later, so it may exceed the connection's share of memory.
         let hasCapacity: Bool =
             bytes > budget.largestResponse
             ? level.held.oversized < budget.bytes
@@ -279,8 +286,8 @@ public struct ClientAccount: Sendable {
         return true
     }
 
-    /// Returns whether a response fits in the response pool. A shorter response needs to leave less of the pool free,
-    /// so it still fits while slow readers of large ranges fill the pool.
+    /// Returns whether there is enough memory for a response. The shorter the response, the less memory it must leave
+    /// free. So short responses still fit while slow readers of large ranges fill the response memory.
     private func fits(response bytes: Int, _ level: MemoryLevel) -> Bool {
         held.responses + bytes <= level.share(level.held.responses)
             || held.responses == 0 && level.free(level.held.responses) - bytes >= min(2 * bytes, budget.lastReserve)
@@ -299,17 +306,17 @@ public struct ClientAccount: Sendable {
     /// When a stream's client last made progress.
     public func lastProgress(of slot: Int) -> Int64 { streams[slot].since }
 
-    /// Returns the stalled streams that hold memory of an exhausted pool, and how many such bytes they hold.
-    /// O(streams).
+    /// Returns the streams that have stopped making progress and hold a kind of memory that has run out. Also returns
+    /// how many bytes of that memory they hold. O(streams).
     public func stalled(_ level: MemoryLevel, at now: Int64) -> (slots: [Int], bytes: Int) {
         func bytes(_ slot: Int) -> Int { level.scarce(of: usage(of: streams[slot])) }
         let slots: [Int] = streams.indices.filter { isEvictable(streams[$0], at: now) && bytes($0) > 0 }
         return (slots, slots.reduce(0) { $0 + bytes($1) })
     }
 
-    /// Returns whether a stream may be ended when memory has run out: the stream is stalled, or its request has not
-    /// reached its next credit in time on a very slow connection. That time limit is longer than etcd's timeout for a
-    /// write, because the server may itself be waiting for its disk.
+    /// Returns whether a stream may be ended when memory has run out. That is so if the stream is stalled, or if its
+    /// request arrives so slowly that its buffer has not grown for two stall timeouts. This is longer than etcd's
+    /// timeout for a write, because the server may itself be waiting for its disk.
     private func isEvictable(_ stream: Stream, at now: Int64) -> Bool {
         let time: Int64 = now - stream.credited.time
         let bytes: Int = received - stream.credited.received
@@ -317,16 +324,16 @@ public struct ClientAccount: Sendable {
         return stream.isStalled(at: now) || stream.ticket != 0 && !stream.request.isComplete && trickles
     }
 
-    /// Returns whether requests that have credit are stuck behind requests that have none. This happens when a proxy
-    /// forwards frames strictly in order.
+    /// Returns whether requests that were granted memory are stuck behind requests that still wait for memory. This
+    /// deadlock happens when a proxy forwards frames strictly in order.
     public func isJammed(at now: Int64) -> Bool {
         let quiet: [Int] = [0, 1].filter { now - lanes[$0].since >= ClientLimits.stallTimeout }
         return !opensAllWindows && quiet.contains { !blockers(in: lanes[$0], at: now).isEmpty }
     }
 
-    /// Returns the stalled streams that use up the connection's own share, as when a proxy carries a stuck client. The
-    /// caller must end these streams. A stalled request is returned only after ``opensAllWindows`` has had time to
-    /// help.
+    /// Returns the stalled streams that use up this connection's share of memory, as when one client behind a proxy is
+    /// stuck. The caller must end these streams. A stalled request is returned only after the larger flow-control
+    /// windows of ``opensAllWindows`` have had time to unblock it.
     /// - Parameter isReading: whether the client still reads output from the connection as a whole.
     public mutating func takeBlockers(isReading: @autoclosure () -> Bool, at now: Int64) -> [Int] {
         let requests: [Int] = (0..<2).flatMap { blockers(in: lanes[$0], at: now - 2 * ClientLimits.stallTimeout) }

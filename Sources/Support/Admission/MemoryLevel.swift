@@ -1,14 +1,15 @@
-/// The bytes of memory held for clients, by pool. No single pool may fill the whole budget, so an exhausted pool leaves
-/// capacity for the others.
+/// The bytes of memory held for clients, in categories called *pools*. No single pool may fill the server's whole
+/// budget for client memory, so an exhausted pool leaves capacity for the others.
 public struct MemoryUsage: Equatable, Sendable {
-    /// The bytes of request buffers that have credit, plus the bytes charged for calls in flight.
+    /// The bytes granted to request buffers, plus the bytes charged for calls in flight.
     public var requests: Int
     /// The bytes of unsent responses that were granted memory.
     public var responses: Int
-    /// The bytes received without credit, plus the bytes of responses that could not wait for memory.
+    /// The bytes held without a grant: input that arrived before memory was granted for it, and responses that could
+    /// not wait for memory.
     public var uncredited: Int
-    /// The bytes of very long responses. One such response may exceed the whole budget, so they are counted outside the
-    /// budget.
+    /// The bytes of very long responses. They do not count against `--client-memory-bytes`, because one such response
+    /// may exceed that whole limit.
     public var oversized: Int
 
     @inlinable public init(requests: Int = 0, responses: Int = 0, uncredited: Int = 0, oversized: Int = 0) {
@@ -45,23 +46,24 @@ public struct MemoryLevel: Sendable {
         self.held = held
     }
 
-    /// Returns the bytes that a pool may still take, within both its own limit and the whole budget.
+    /// Returns how many more bytes one memory pool, such as that for requests, may take. Both the pool's own limit and
+    /// the limit on all client memory apply.
     /// - Parameter pool: the bytes that the pool holds now.
     func free(_ pool: Int) -> Int {
         min(budget.pool - pool, budget.bytes - held.requests - held.responses - held.uncredited)
     }
 
-    /// Returns the bytes that one connection may hold of a pool that now holds `pool` bytes. The share is a fraction of
-    /// the free memory, so it needs no count of the clients (dynamic thresholds: Choudhury and Hahne, 1998).
+    /// Returns one connection's share of a memory pool that now holds `pool` bytes. The share is a fraction of the free
+    /// memory, so the number of clients need not be known (dynamic thresholds: Choudhury and Hahne, 1998).
     func share(_ pool: Int) -> Int { max(free(pool) - budget.unshared, free(pool) / 64, budget.guaranteed) }
 
-    /// The minimum share for short requests. With it, calls that wait for a leader seldom block a status request behind
-    /// them.
+    /// The least memory that a connection may use for short requests. It is large enough that calls which wait for a
+    /// leader seldom block a later status request.
     var shortShare: Int { free(held.requests) / 16 }
 
-    /// Returns the part size for a read: the bytes of its response that are read at a time. The parts of all readers
-    /// together take an eighth of a share, so that the next reader still gets memory. A response of up to twice this
-    /// size is sent whole.
+    /// Returns how many bytes of a read's response to fetch from the store at a time. All readers together take an
+    /// eighth of one connection's share of memory, so that the next reader still gets some. A response of up to twice
+    /// this size is sent whole.
     /// - Parameters:
     ///   - readers: the reads in progress, of all clients.
     ///   - own: the bytes of responses that the reader's connection holds.
@@ -70,14 +72,14 @@ public struct MemoryLevel: Sendable {
         return min(max(part, ClientLimits.smallResponseBytes / 2), ClientLimits.largestPart)
     }
 
-    /// One connection's share of the pool for bytes received without credit. It is larger than the other shares,
-    /// because calls that exceed it are refused instead of delayed.
+    /// The most bytes that one connection may hold without having been granted memory for them. This is more generous
+    /// than the limits for requests and responses, because calls that exceed it are refused instead of delayed.
     public var uncreditedShare: Int {
         max(free(held.uncredited) - budget.lastReserve, free(held.uncredited) / 4, budget.guaranteed)
     }
 
-    /// Returns the credit (the buffer size) that a request needs next: a multiple of the bytes that have arrived. Each
-    /// increase costs a copy and a round trip.
+    /// Returns the next buffer size for a request: a multiple of the bytes that have arrived. The size grows in large
+    /// steps, because each step costs a copy and a round trip.
     func credit(for request: ClientAccount.Request, after former: Int) -> Int {
         let growth: Int = free(held.requests) > budget.bytes / 2 ? 16 : 2
         let wanted: Int = min(request.length, max(ClientLimits.frameBytes, growth * request.arrived))
@@ -91,7 +93,7 @@ public struct MemoryLevel: Sendable {
         free(held.requests) - more >= budget.lastReserve + Int(rest * Double(budget.shortage - budget.lastReserve))
     }
 
-    /// Returns the bytes of `usage` that belong to exhausted pools.
+    /// Returns the bytes of `usage` that are in categories whose memory has nearly run out.
     public func scarce(of usage: MemoryUsage) -> Int {
         func part(_ own: Int, _ pool: Int) -> Int { free(pool) < budget.shortage ? own : 0 }
         return part(usage.requests, held.requests) + part(usage.responses, held.responses)

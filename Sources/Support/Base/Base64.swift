@@ -61,8 +61,8 @@ public enum Base64 {
         return found & invalid == 0
     }
 
-    /// Decodes text as Go's standard decoder does, for contents that all members must decode to the same bytes: line
-    /// breaks are ignored anywhere, and only whole groups of the standard alphabet with padding are accepted.
+    /// Decodes text exactly as Go's standard decoder does. Use it where all members must decode the same bytes. Line
+    /// breaks are ignored anywhere. The rest must be padded groups of four characters from the standard alphabet.
     /// O(characters).
     /// - Returns: nil for any other text.
     @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)

@@ -9,10 +9,10 @@ public struct GatheredBytes: Sendable {
         @usableFromInline let bytes: ArraySlice<UInt8>
     }
 
-    /// The length from which a part is worth sharing. Copying a shorter part costs less than adding a piece.
+    /// The shortest slice that is worth referencing instead of copying. For a shorter one, the copy costs less.
     package static let shortestShared: Int = 2048
 
-    /// The mutable bytes that follow the sealed pieces.
+    /// The mutable end of the buffer, which follows the immutable `pieces`.
     @usableFromInline package var tail: [UInt8]
     @usableFromInline var pieces: [Piece] = []
     @usableFromInline var sealedCount: Int = 0
@@ -22,7 +22,7 @@ public struct GatheredBytes: Sendable {
     @inlinable package var count: Int { sealedCount + tail.count }
     @inlinable package var isEmpty: Bool { count == 0 }
 
-    /// All bytes in one array. Nothing is copied if there are no sealed pieces.
+    /// All bytes in one array. Nothing is copied if they are all in `tail`.
     package var joined: [UInt8] {
         if pieces.isEmpty { return tail }
         var all: [UInt8] = []
@@ -31,7 +31,7 @@ public struct GatheredBytes: Sendable {
         return all
     }
 
-    /// Turns the tail into a piece of its exact size. The tail keeps its memory.
+    /// Moves the bytes of `tail` into a new immutable piece of exactly their size. `tail` keeps its capacity.
     package mutating func seal() {
         var bytes: [UInt8] = []
         bytes.append(copying: tail.span.bytes)
@@ -65,7 +65,7 @@ public struct GatheredBytes: Sendable {
     }
 
     /// Appends slices that hold the bytes in `range` to `out`, without a copy.
-    /// - Returns: false, and appends nothing, if some of the bytes are in the tail.
+    /// - Returns: false if some of the bytes are in the mutable `tail`. Nothing is appended then.
     @inlinable package func share(_ range: Range<Int>, to out: inout [ArraySlice<UInt8>]) -> Bool {
         guard range.upperBound <= sealedCount else { return false }
         forEachSealed(in: range) { piece, part in
@@ -99,14 +99,15 @@ public struct GatheredBytes: Sendable {
         return try body(scratch.span)
     }
 
-    /// Empties the buffer. Releases the sealed pieces, and keeps the tail's capacity.
+    /// Empties the buffer. Releases the immutable pieces, and keeps the capacity of `tail`.
     package mutating func removeAll() {
         tail.removeAll(keepingCapacity: true)
         if !pieces.isEmpty { pieces.removeAll(keepingCapacity: true) }
         sealedCount = 0
     }
 
-    /// Calls `body` with the index of each sealed piece that overlaps `range`, and the overlap's offsets in that piece.
+    /// Calls `body` for each element of `pieces` that overlaps `range`. It passes the element's index, and the
+    /// overlapping range within that element.
     @inlinable @inline(__always)
     func forEachSealed(in range: Range<Int>, _ body: (Int, Range<Int>) -> Void) {
         var offset: Int = range.lowerBound

@@ -1,5 +1,5 @@
-/// A priority queue of small numbers, least priority first: a binary heap with an index of positions, so that a
-/// number's priority can be changed or removed. O(log n) for a change, O(1) for `first`.
+/// A priority queue of small integers, least priority first. It is a binary heap that tracks each integer's position,
+/// so that an integer can be removed or given a new priority. O(log n) for a change, O(1) for `first`.
 ///
 /// Invariants: (1) no item's priority is less than its parent's; (2) `positions[n]` is the position of number n in
 /// `heap`, or −1.

@@ -1,5 +1,5 @@
-/// JSON (RFC 8259) for small documents in the layers that do not import Foundation: member records, the configuration
-/// state, the tree in raft snapshots. Numbers keep their text, so 64-bit IDs stay exact.
+/// A JSON value (RFC 8259), for modules that do not import Foundation. It is meant for small documents, such as member
+/// records, raft's `ConfState` and the v2 store in raft snapshots. Numbers keep their text, so 64-bit IDs stay exact.
 public enum JSON: Sendable, Equatable {
     case null
     case bool(Bool)

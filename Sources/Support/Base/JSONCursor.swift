@@ -53,8 +53,9 @@ public struct JSONCursor: Sendable {
         return true
     }
 
-    /// Whether another element follows in an array or object whose opening bracket has been read; if not, skips `end`.
-    /// - Parameter isFirst: true before the first call.
+    /// Returns whether the current array or object has another element. If not, skips the closing bracket `end`. The
+    /// opening bracket must have been read.
+    /// - Parameter isFirst: set it to true before the first call for each array or object.
     @inlinable public mutating func hasNext(
         before end: UInt8, _ isFirst: inout Bool, in json: Span<UInt8>
     ) throws(JSONError) -> Bool {
@@ -196,7 +197,8 @@ public struct JSONCursor: Sendable {
         return (utf8, isWhole)
     }
 
-    /// Reads one `\uXXXX` escape, or a surrogate pair, and returns its character. `index` points behind the first `u`.
+    /// Reads one `\uXXXX` escape, or a surrogate pair, and returns its character. `index` is the offset just after the
+    /// first `\u`.
     private static func scalar(at index: inout Int, before end: Int, in json: Span<UInt8>) -> Unicode.Scalar? {
         guard let unit = codeUnit(at: index, in: json) else { return nil }
         index += 4

@@ -19,23 +19,23 @@ public final class Mailbox<Element: Sendable>: Sendable {
         @inlinable init() {}
     }
 
-    /// The most elements that may wait after an offer.
+    /// The most elements that may wait. `offer` refuses to exceed it, but `post` may.
     public let limit: Int
     @usableFromInline let state = Mutex(State())
 
-    /// - Parameter limit: the most elements that may wait after an offer; 0 if only `post` is used.
+    /// - Parameter limit: the most waiting elements that `offer` allows; 0 if only `post` is used.
     @inlinable public init(limit: Int) {
         precondition(limit >= 0)
         self.limit = limit
     }
 
-    /// The result of an offer.
+    /// The result of trying to add elements with `offer`.
     @frozen public enum Placed: Sendable {
         /// The elements do not all fit, or the mailbox is closed; none were added.
         case refused
         /// The mailbox was empty: the sender has to wake the receiver.
         case first
-        /// Other elements already wait, and the sender of the first one wakes the receiver.
+        /// The mailbox was not empty, so an earlier sender is responsible for waking the receiver.
         case behindOthers
     }
 

@@ -138,7 +138,7 @@ struct URLParts {
         (0x30...0x39).contains(byte) || (0x41...0x5A).contains(byte) || (0x61...0x7A).contains(byte)
     }
 
-    /// Whether a part may contain the byte unencoded.
+    /// Whether the given part of a URL may contain `byte` without percent-encoding.
     private static func isPlain(_ byte: UInt8, in part: Part) -> Bool {
         if isAlphanumeric(byte) || "-_.~".utf8.contains(byte) { return true }
         return switch part {

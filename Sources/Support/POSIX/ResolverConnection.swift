@@ -7,8 +7,8 @@ internal import Synchronization
     internal import Musl
 #endif
 
-/// Applies the timeout of /etc/resolv.conf to one thread's queries over TCP, for which glibc has none. When the socket
-/// is shut down, glibc goes on to the next server.
+/// Enforces the timeout of /etc/resolv.conf on one thread's DNS queries over TCP, where glibc applies no timeout. It
+/// shuts down a socket that stays open too long, which makes glibc try the next server.
 final class ResolverConnection: Sendable {
     // SAFETY: `state` belongs to the lookup thread. Other threads read it only under the lock, until `detach` is
     // called.
@@ -29,7 +29,8 @@ final class ResolverConnection: Sendable {
     func endIfSilent() -> Bool {
         watched.withLock { watched in
             guard let state = watched?.state else { return false }
-            // glibc may close the descriptor meanwhile. The copy's inode shows whether it is the same socket as before.
+            // Duplicate the resolver's descriptor, because glibc may close it at any time. The duplicate's inode shows
+            // whether this is the same socket as at the last check.
             let copy: Int32 = state.pointee._vcsock > 0 ? fcntl(state.pointee._vcsock, F_DUPFD_CLOEXEC, 0) : -1
             guard copy >= 0 else { return true }
             defer { close(copy) }

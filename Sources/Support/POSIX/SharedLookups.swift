@@ -9,8 +9,8 @@ internal import Synchronization
 ///    lookup.
 /// 2. Every caller gets a reply by the deadline. After the deadline, the next caller starts a new lookup.
 /// 3. An answer is cached for twice the time that its lookup took, so that a slow answer serves the retry of a caller
-///    that has timed out. Half of that would be too short, because both ends of a connection need their answers at the
-///    same time.
+///    that has timed out. Caching it only as long as the lookup took would be too short, because both ends of a
+///    connection need their answers at the same time.
 /// 4. A cached answer is used only if a new lookup is slow too, or fails. So one lost query does not hide a change of
 ///    the DNS record.
 package final class SharedLookups<Answer: Sendable>: Sendable {
@@ -30,14 +30,15 @@ package final class SharedLookups<Answer: Sendable>: Sendable {
 
     private enum Step { case wait, start(attempt: Int, fallback: Answer?), reply(Result<Answer, NameServiceError>) }
 
-    /// The maximum number of lookup threads for one name. A module of nsswitch.conf may never return.
+    /// The maximum number of lookup threads for one name. A limit is needed because an NSS module may never return.
     private static var threadLimit: Int { 4 }
 
     private let deadline: Duration
     private let staleAfter: Duration
     private let lookUp: @Sendable (String) -> Result<Answer, NameServiceError>
     private let entries: Mutex<[String: Entry]> = Mutex([:])
-    /// The source of serial numbers for lookups. All names share it, because a timer may outlive its entry.
+    /// The source of serial numbers for lookups. All names share it, because a lookup's timer may fire after the record
+    /// for its name was removed.
     private let attempts: Atomic<Int> = Atomic(0)
     private let timers: DispatchQueue = DispatchQueue(label: "lookups")
 

@@ -56,10 +56,10 @@ package enum SystemFiles {
         return bytes
     }
 
-    /// Returns the stamp that identifies the current version of a file. Follows symbolic links.
+    /// Returns a file's inode, size and times, which identify its current version. Follows symbolic links.
     package static func stamp(_ path: String) throws(DiskError) -> FileStamp {
         let status: stat = try status(of: path)
-        // A write changes the times of a pipe, but not what has been read from it.
+        // Identify a pipe by its inode alone. A write changes its times, but not the content that was read and cached.
         guard isRegular(status) else { return FileStamp(inode: UInt64(status.st_ino), size: 0, modified: 0) }
         // The arithmetic may wrap: a file can have any timestamp, and stamps are only compared for equality.
         func nanoseconds(_ time: timespec) -> Int64 { Int64(time.tv_sec) &* 1_000_000_000 &+ Int64(time.tv_nsec) }

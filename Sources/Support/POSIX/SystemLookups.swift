@@ -33,9 +33,9 @@ package enum SystemLookups {
         return found.map(DestinationOrder.sorted)
     }
 
-    /// Resolves a host through glibc, and retries each address family separately if that finds nothing. glibc asks for
-    /// both families at once, and stays with a name server that has answered for one of them, whereas Go asks the next
-    /// server for the other family.
+    /// Resolves a host through glibc. If that finds nothing, retries IPv4 and IPv6 separately, to find what Go would.
+    /// glibc asks for both at once, and stops at a name server that answers either query. Go instead sends the
+    /// unanswered query to the next server.
     private static func resolve(_ host: String) -> Found<String> {
         var isAnswered: Bool = false
         var found: Found<String> = search(host) { name in
@@ -52,9 +52,9 @@ package enum SystemLookups {
         return found
     }
 
-    /// Returns the host's addresses in an earlier search domain that glibc has skipped, or nil. glibc skips a domain
-    /// for which the first name server has failed in one address family, which would lead to a different host. So a
-    /// name found in a later domain is searched again, for IPv4 only.
+    /// Checks whether glibc skipped a search domain that has the host, and returns the addresses in that domain, or
+    /// nil. glibc skips a domain if the first name server fails for either IPv4 or IPv6, and may then find a different
+    /// host in a later domain. To detect that, this repeats the search for IPv4 only.
     private static func inEarlierDomain(_ name: String, than found: Texts) -> Texts? {
         let isSearched: Bool = !name.contains(".") || found.canonicalName.hasPrefix(name + ".")
         guard isSearched, hasSeveralServers, found.canonicalName != name, case let domains = searchDomains(),
@@ -62,12 +62,12 @@ package enum SystemLookups {
             let again = try? texts(of: name, family: AF_INET, flags: NI_NUMERICHOST).get()
         else { return nil }
         func place(_ texts: Texts) -> Int? { domains.firstIndex { texts.canonicalName == "\(name).\($0)" } }
-        // Keep the first result if it is an IPv6-only host in an earlier domain.
+        // Prefer `found` to the IPv4-only result if it is from an earlier search domain, where the host has only IPv6.
         return again.canonicalName != found.canonicalName && place(again) ?? 0 <= place(found) ?? 0 ? again : nil
     }
 
-    /// Returns the addresses of the family (IPv4 or IPv6) that `found` lacks. Most names have only IPv4 addresses, so
-    /// the query for IPv6 is made only if none of those has a route.
+    /// Returns the addresses of the family (IPv4 or IPv6) that `found` lacks. Most names have no IPv6 address, so IPv6
+    /// is queried only if none of the IPv4 addresses has a route.
     private static func missingFamily(of found: Texts) -> [String] {
         let ipv6: Int = found.all.count { $0.contains(":") }
         guard hasSeveralServers,
@@ -101,7 +101,7 @@ package enum SystemLookups {
             for domain in searchDomains().dropFirst() where !name.hasSuffix(".") {
                 switch lookUp("\(name).\(domain)" + (domain.hasSuffix(".") ? "" : ".")) {
                 case .success(let found): return .success(found)
-                // The name may exist in a domain that has failed.
+                // Prefer any other error to "unknown host": the name may exist in a domain whose lookup failed.
                 case .failure(let other): if failure.isUnknownHost { failure.reason = other.reason }
                 }
             }
@@ -109,8 +109,8 @@ package enum SystemLookups {
         }
     }
 
-    /// Returns the search domains. glibc's resolver state also covers `LOCALDOMAIN` and the host's name, but holds only
-    /// the first six domains, so a longer list comes from /etc/resolv.conf.
+    /// Returns the DNS search domains. They come from glibc's resolver state, which reflects `LOCALDOMAIN` and the
+    /// machine's host name. That state holds only six domains, so a longer list is read from /etc/resolv.conf.
     private static func searchDomains() -> [String] {
         let first: [String] = (0...).lazy.map(martlet_search_domain).prefix { $0 != nil }
             .compactMap { $0.map { String(cString: $0) } }

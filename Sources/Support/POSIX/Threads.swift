@@ -72,7 +72,7 @@ public func spawnThread(named name: String, body: sending @escaping () -> Void) 
 /// Sets the calling thread's name, and ignores errors. It writes to `/proc`, because the Swift import of pthread.h
 /// omits `pthread_setname_np`.
 private func nameCurrentThread(_ name: String) {
-    // This file needs a plain `write`, because it refuses a write at an offset.
+    // Use a plain `write`, because this /proc file refuses a write at an offset.
     let file: Int32 = open("/proc/thread-self/comm", O_WRONLY | O_CLOEXEC)
     guard file >= 0 else { return }
     _ = write(file, name, min(name.utf8.count, 15))

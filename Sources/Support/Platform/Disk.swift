@@ -26,8 +26,8 @@ public protocol Disk: Sendable {
     func syncDirectory(_ path: String) throws(DiskError)
     /// Whether the directory's file system is known to replace an open file in one step, and to have advisory locks.
     func isLocal(_ directory: String) -> Bool
-    /// Returns the stamp of the file at `path`, which shows whether another process has replaced it. Follows symbolic
-    /// links.
+    /// Returns the inode, size and times of the file at `path`. They show whether another process has replaced the
+    /// file. Follows symbolic links.
     func stamp(_ path: String) throws(DiskError) -> FileStamp
     /// Returns the first `limit` bytes of a file that a user has named. On a real disk that file may be a pipe.
     func contents(of path: String, limit: Int) throws(DiskError) -> [UInt8]
@@ -100,9 +100,8 @@ public protocol DiskFile: AnyObject, Sendable {
     /// Whether the file is known to be unlinked and open only through this object, so that no other reader can see a
     /// change to it.
     var isOrphan: Bool { get }
-    /// Takes a lock of the given kind, without waiting: a shared one if the file is open for reading only, else an
-    /// exclusive one. Fails with `.locked` if another open file has a lock that conflicts, or if the file is no longer
-    /// the one at `path`.
+    /// Locks the file without waiting. The lock is shared if the file is open read-only, and exclusive otherwise. Fails
+    /// with `.locked` if another open file holds a conflicting lock, or if `path` no longer refers to this file.
     ///
     /// On SMB an exclusive lock also makes reads through any other open file or its mapping fail.
     func lock(_ kind: LockKind) throws(DiskError)
@@ -127,8 +126,8 @@ public protocol DiskAppender: AnyObject {
     /// The unit in which the appender writes, in bytes.
     var sector: Int { get }
     /// Writes `bytes` at `offset`. The result is the same as that of `DiskFile.write`, and is likewise durable only
-    /// after a sync of the file. The call may rewrite the earlier bytes of the first sector, and write zeros behind the
-    /// last byte. Unlike `DiskFile.write`, it waits for the device.
+    /// after a sync of the file. The call may rewrite the earlier bytes of the first sector, and write zeros after the
+    /// last byte. Unlike `DiskFile.write`, the call waits for the device.
     /// - Parameter limit: the end of the file's allocated blocks. Nothing is written beyond it.
     /// - Returns: false, with nothing written, if the caller should use `DiskFile.write` instead.
     /// - Throws: the errors of `DiskFile.write`; a part of the bytes may have been written.

@@ -1,8 +1,8 @@
 public import Base
 public import Synchronization
 
-/// Serialises access to a state. Callers post elements to a mailbox, and each *iteration* processes the waiting
-/// elements against the state, usually on the thread of one of the callers.
+/// Serialises access to a mutable state. Callers post elements to a queue, the *mailbox*. An *iteration* is one call of
+/// a closure with the state and all waiting elements, usually on the thread of one of the callers.
 ///
 /// A caller that posts while the state is free runs the iteration at once, on its own thread, so no other thread has to
 /// be woken. A caller that posts while another thread holds the state leaves the element to that thread. This is flat
@@ -10,31 +10,32 @@ public import Synchronization
 /// the clock, and those that a caller hands to it.
 ///
 /// Invariants:
-/// 1. An iteration runs under the lock of `guarded`: iterations exclude one another, and each sees the effects of the
-///    one before it.
-/// 2. A thread that releases the lock checks the mailbox afterwards. A caller that found the lock taken had put its
-///    element into the mailbox before, so that check sees it.
-/// 3. The dedicated thread sleeps no longer than until the deadline that the last iteration returned.
+/// 1. An iteration runs under the state's lock: iterations exclude one another, and each sees the effects of the one
+///    before it.
+/// 2. A thread that releases the lock checks the mailbox afterwards. A caller adds its element before it tries the
+///    lock, so if the lock was taken, that check sees the element.
+/// 3. The dedicated thread never sleeps past the deadline that the last iteration returned.
 ///
 /// The methods are inlinable, because the state and the elements belong to other modules, and the code would otherwise
 /// run unspecialised.
 public final class FlatCombiner<State, Element: Sendable>: Sendable {
-    /// Handles all elements that have arrived since the last iteration.
-    /// - Returns: when to run the next iteration even if nothing arrives; nil for never.
+    /// The closure that updates the state with all elements that have arrived since its last call.
+    /// - Returns: when to call it again even if nothing arrives; nil for never.
     public typealias Iteration = @Sendable (inout State, _ batch: inout [Element], CallerLoad) -> Instant?
 
     @usableFromInline let core: FlatCombinerCore<State, Element>
     @usableFromInline let thread: any RunningThread
 
+    /// Creates a combiner, and starts its dedicated thread.
     /// - Parameters:
-    ///   - name: the thread's name; the kernel keeps 15 bytes.
-    ///   - limit: the most elements that may wait when one is offered; 0 if only `post` is used.
+    ///   - name: the dedicated thread's name; the kernel keeps 15 bytes.
+    ///   - limit: the most waiting elements that `offer` allows; 0 if only `post` is used.
     ///   - state: owned by the combiner from here on.
-    ///   - consecutiveIterations: how many iterations a caller runs, from the second on for other callers, before the
-    ///     thread has to continue.
-    ///   - iteration: gets the state and all elements that have arrived since the last iteration; also called, with an
-    ///     empty batch, at the start and when the deadline that it returned has passed. Elements that it leaves in the
-    ///     batch are dropped. Returns when to call it again even if nothing arrives; nil for never.
+    ///   - consecutiveIterations: how many batches a caller processes in a row before the dedicated thread takes over.
+    ///     The batches after the first hold other callers' elements.
+    ///   - iteration: processes a batch, which is all elements that have arrived since its last call. It returns a
+    ///     deadline for its next call, or nil for none. It is also called with an empty batch at the start and at that
+    ///     deadline. Elements that it leaves in the batch are dropped.
     @inlinable public init(
         named name: String, limit: Int, threads: any Threads, clock: any Clock, state: sending State,
         consecutiveIterations: Int = 4, iteration: @escaping Iteration
@@ -46,9 +47,10 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         thread = try threads.spawn(named: name) { core.runThread() }
     }
 
-    /// Offers an element from outside. Its iteration may have run, on this thread or another, when the call returns.
-    /// - Returns: false, and keeps nothing, if the mailbox is full or the combiner has stopped: the caller reports the
-    ///   error.
+    /// Adds an element, subject to the queue's limit. The element may already have been processed when this returns, on
+    /// this thread or another.
+    /// - Returns: false if the queue is full or the combiner has stopped. The element is then dropped, and the caller
+    ///   must report the error.
     @inlinable public func offer(
         _ element: consuming sending Element, at place: IterationPlace = .here, as load: CallerLoad = .busy
     ) -> Bool {
@@ -61,7 +63,8 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         }
     }
 
-    /// Posts internal work: accepted even if the mailbox is full. Dropped only after `stop`.
+    /// Adds an element even if the queue is full. Use it for the server's own work. The element is dropped only after
+    /// `stop`.
     @inlinable public func post(
         _ element: consuming sending Element, at place: IterationPlace = .here, as load: CallerLoad = .busy
     ) {
@@ -75,20 +78,22 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         if core.mailbox.post(contentsOf: batch) { core.schedule(at: place, as: load) }
     }
 
-    /// Runs an iteration for elements posted with `.deferred`, unless another thread holds the state. Elements for
-    /// which the dedicated thread has been woken are left to that thread.
+    /// Processes the elements that were posted with `.deferred`, unless another thread holds the lock. If the
+    /// combiner's dedicated thread has already been woken for them, they are left to that thread.
     @inlinable public func runDeferred() {
         if core.hasDeferred.load(ordering: .relaxed), core.hasDeferred.exchange(false, ordering: .acquiring) {
             core.iterate(as: .busy)
         }
     }
 
-    /// Waits for the state's lock, then runs iterations until the mailbox is empty.
+    /// Waits for the state's lock, then processes queued elements on the calling thread until none is left.
     @inlinable public func catchUp() { core.catchUp() }
 
-    /// Stops the combiner; call this only once. It ends the dedicated thread, and then, on the calling thread, drains
-    /// the mailbox, calls `quiesce`, which must stop all other callers, drains what they have posted meanwhile, and
-    /// calls `finish`.
+    /// Stops the combiner. Call this only once. It ends the dedicated thread, and then does this on the calling thread:
+    /// 1. It processes the queued elements.
+    /// 2. It calls `quiesce`, which must stop all other callers.
+    /// 3. It processes the elements that those callers have posted meanwhile.
+    /// 4. It calls `finish`.
     @inlinable public func stop(quiesce: (inout State) -> Void, finish: (inout State) -> Void) {
         core.stopping.store(true, ordering: .releasing)
         core.parker.unpark()
@@ -97,21 +102,22 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     }
 }
 
-/// Where the iteration for an element runs.
+/// The thread on which a `FlatCombiner` processes a posted element.
 @frozen public enum IterationPlace: Sendable {
-    /// The iteration runs on the caller's thread, unless another thread holds the state.
+    /// The caller's thread processes the element, unless another thread holds the combiner's lock.
     case here
-    /// The iteration runs on the combiner's dedicated thread, unless another thread holds the state.
+    /// The combiner's dedicated thread processes the element, unless another thread holds the combiner's lock.
     case thread
-    /// The element waits for the next iteration on any thread. The caller must make sure that `runDeferred` is called.
+    /// The element waits until any thread processes the next batch. The caller must make sure that `runDeferred` is
+    /// called.
     case deferred
 }
 
-/// Whether the thread that runs an iteration can do the work that the iteration defers.
+/// Whether the thread that processes a `FlatCombiner`'s batch has time for the follow-up work that the batch creates.
 @frozen public enum CallerLoad: Sendable {
-    /// The calling thread has other work, so it does not do the deferred work.
+    /// The calling thread has other work, so it does not do the batch's follow-up work.
     case busy
-    /// The calling thread has no other work, so it does the deferred work after the iteration.
+    /// The calling thread has no other work, so it does the follow-up work itself after the batch.
     case idle
 }
 
@@ -120,8 +126,9 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     @usableFromInline let mailbox: Mailbox<Element>
     @usableFromInline let parker: any Parking
     @usableFromInline let stopping = Atomic<Bool>(false)
-    /// Whether an element was posted with `.deferred` and `runDeferred` has not been called since. Release and acquire
-    /// ordering ensure that the thread which clears the flag tries the lock after the post, as invariant 2 requires.
+    /// Whether an element was posted with `.deferred` and `runDeferred` has not been called since. With release and
+    /// acquire ordering, the thread that clears this flag tries the lock only after the element is queued. So whichever
+    /// thread holds the lock will see the element.
     @usableFromInline let hasDeferred = Atomic<Bool>(false)
     @usableFromInline let clock: any Clock
     @usableFromInline let guarded: Mutex<FlatCombinerState<State, Element>>
@@ -141,7 +148,7 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         guarded = Mutex(FlatCombinerState(state: state, iteration: iteration))
     }
 
-    /// Arranges the iteration for the first element of an empty mailbox.
+    /// Arranges for an element to be processed after it was added to an empty queue.
     @inlinable func schedule(at place: IterationPlace, as load: CallerLoad) {
         switch place {
         case .here: iterate(as: load)
@@ -150,7 +157,8 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         }
     }
 
-    /// Runs iterations on a caller's thread until the mailbox is empty or another thread holds the state.
+    /// Processes batches on a caller's thread until the queue is empty or another thread holds the lock. After
+    /// `consecutiveIterations` batches, the dedicated thread takes over.
     @inlinable func iterate(as load: CallerLoad) {
         for _ in 0..<consecutiveIterations {
             guard let isEarlier = guarded.withLockIfAvailable({ $0.iterate(from: mailbox, as: load) }) else { return }
@@ -184,14 +192,14 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
     }
 }
 
-/// The part of a `FlatCombiner` that its lock guards: the state, and the bookkeeping of its iterations.
+/// The part of a `FlatCombiner` that its lock guards: the state, and the bookkeeping for processing batches.
 @usableFromInline struct FlatCombinerState<State, Element: Sendable> {
     @usableFromInline var state: State
     @usableFromInline let iteration: FlatCombiner<State, Element>.Iteration
     @usableFromInline var batch: [Element] = []
-    /// When the next iteration is due even if nothing arrives. The first one is due at once.
+    /// When `iteration` must next be called even if nothing arrives. The first call is due at once.
     @usableFromInline var deadline: Instant? = Instant(nanoseconds: 0)
-    /// The deadline until which the dedicated thread sleeps.
+    /// The deadline until which the combiner's dedicated thread sleeps.
     @usableFromInline var threadDeadline: Instant?
     @usableFromInline var hasEnded = false
 
@@ -203,8 +211,8 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         self.iteration = iteration
     }
 
-    /// Runs one iteration for all waiting elements; none if the mailbox is empty.
-    /// - Returns: whether the thread has to be woken because the deadline is now earlier.
+    /// Processes all waiting elements as one batch. Does nothing if there are none.
+    /// - Returns: whether the combiner's dedicated thread must be woken, because its deadline has become earlier.
     @inlinable mutating func iterate(from mailbox: Mailbox<Element>, as load: CallerLoad) -> Bool {
         if hasEnded { return false }
         mailbox.drain(into: &batch)
@@ -215,8 +223,8 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         return true
     }
 
-    /// Runs one iteration if elements wait or the deadline has passed.
-    /// - Returns: until when the thread may sleep.
+    /// Processes one batch on the combiner's dedicated thread, if elements are waiting or the deadline has passed.
+    /// - Returns: the time until which that thread may sleep.
     @inlinable mutating func iterateOnThread(from mailbox: Mailbox<Element>, at now: Instant) -> Instant? {
         assert(!hasEnded, "the thread must have ended before the state does")
         mailbox.drain(into: &batch)
@@ -225,7 +233,7 @@ public final class FlatCombiner<State, Element: Sendable>: Sendable {
         return deadline
     }
 
-    /// Runs iterations until the mailbox is empty.
+    /// Processes batches until `mailbox` is empty.
     @inlinable mutating func drain(_ mailbox: Mailbox<Element>) {
         while !hasEnded, !mailbox.isEmpty { _ = iterate(from: mailbox, as: .busy) }
     }

@@ -7,7 +7,7 @@ extension DiskFile {
         try write(joined.span.bytes, at: offset)
     }
 
-    /// Writes `bytes` in one call, which is a plain write if they lie in one buffer.
+    /// Writes `bytes` in one call. It uses a gathered write only if they are spread over several buffers.
     package func write(_ bytes: GatheredBytes, at offset: Int64) throws(DiskError) {
         if bytes.count > bytes.tail.count { return try write(pieces: bytes, at: offset) }
         let joined: [UInt8] = bytes.joined
@@ -16,7 +16,7 @@ extension DiskFile {
 }
 
 extension DiskAppender {
-    /// Appends `bytes` in one call, which is a plain append if they lie in one buffer.
+    /// Appends `bytes` in one call. It uses a gathered write only if they are spread over several buffers.
     package func append(_ bytes: GatheredBytes, at offset: Int64, limit: Int64) throws(DiskError) -> Bool {
         if bytes.count > bytes.tail.count { return try append(pieces: bytes, at: offset, limit: limit) }
         let joined: [UInt8] = bytes.joined

@@ -9,7 +9,8 @@
 package struct ReplaceableFile {
     package struct Failure: Error, CustomStringConvertible {
         package let cause: DiskError
-        /// Whether the old file is known to be still at its path. If not, neither file may be written or removed.
+        /// Whether the file that was to be replaced is known to be still at its path. If not, neither it nor its
+        /// replacement may be written or removed.
         package let keepsFormer: Bool
 
         package var description: String { cause.description }
@@ -20,7 +21,8 @@ package struct ReplaceableFile {
     private let directory: String
     private let asidePrefix: String
 
-    /// All files named `path.martlet-aside.NUMBER` count as set aside, and a replacement removes them.
+    /// Any file named `<path>.martlet-aside.<number>` is taken for an old version of this file, and a replacement
+    /// removes it.
     package init(_ path: String, on disk: any Disk) {
         self.path = path
         self.disk = disk
@@ -28,16 +30,16 @@ package struct ReplaceableFile {
         asidePrefix = "\(path.split(separator: "/").last ?? "").martlet-aside."
     }
 
-    /// Durably renames `successor` to this file's path. After a crash, `putBack` leaves either the old or the new file
-    /// there.
+    /// Durably renames `successor` to this file's path. After a crash, call `putBack`: the path then holds either the
+    /// old or the new file.
     package func replace(by successor: String) throws(Failure) {
         let isLocal: Bool = disk.isLocal(directory)
         do throws(DiskError) { if !isLocal { try setAside() } } catch {
             throw Failure(cause: error, keepsFormer: (try? putBack()) != nil)
         }
         do throws(DiskError) { try disk.rename(successor, to: path) } catch {
-            // Other errors can mean that the rename happened and only the file server's reply was lost. The kernel's
-            // name cache is then wrong, too.
+            // Only some errors prove that the rename did not happen. With the others, the file server may have renamed
+            // the file and its reply been lost. The kernel's name cache is then wrong, too.
             let isRefusal: Bool = isLocal ? error.reason != .io : [.noSpace, .permissionDenied].contains(error.reason)
             throw Failure(
                 cause: error,
@@ -62,23 +64,24 @@ package struct ReplaceableFile {
         (try? asidePath()).map { "\(path) was being replaced, and is now \($0): if no process uses it, rename it back" }
     }
 
-    /// Undoes a replacement that has not finished. The caller holds the lock of the file that was set aside.
+    /// Undoes an unfinished replacement by renaming the old file back to its path. The caller must hold the lock on the
+    /// old file.
     package func putBack() throws(DiskError) {
         guard let aside = try asidePath() else { return }
         try disk.rename(aside, to: path)
         try disk.syncDirectory(directory)
     }
 
-    /// Removes the set-aside files. Call this once the file at `path` is durable. Errors are ignored, and the next call
-    /// retries.
+    /// Removes the old versions of the file, which replacements have renamed. Call this once the file at `path` is
+    /// durable. Errors are ignored, and the next call retries.
     package func removeReplaced() {
         guard let numbers = try? asideNumbers(), !numbers.isEmpty else { return }
         for number in numbers { try? disk.remove(asidePath(number: number)) }
         try? disk.syncDirectory(directory)
     }
 
-    /// Renames the file to a set-aside name with a new number. The number must be new, because on SMB a removed file
-    /// keeps its name while it has readers.
+    /// Moves the file out of the way by adding a numbered suffix to its name. The number must be new, because on SMB a
+    /// removed file keeps its name while it has readers.
     private func setAside() throws(DiskError) {
         guard try disk.exists(path) else { return }
         try disk.rename(path, to: asidePath(number: (asideNumbers().max() ?? 0) + 1))

@@ -1,10 +1,10 @@
 internal import Base
 internal import Synchronization
 
-/// A thread for internal work. Posted elements are never refused, so the callers bound their number.
+/// A thread that processes posted elements in batches. Its queue has no limit, so callers must bound what they post.
 ///
-/// The body gets all elements that have arrived since its last call, in one batch. It is also called, with an empty
-/// batch, when the deadline that it returned has passed.
+/// The thread calls its `body` closure with all elements that have arrived since the last call. `body` may return a
+/// deadline, at which it is called again even with an empty batch.
 public final class WorkerThread<Element: Sendable>: Sendable {
     private let mailbox: Mailbox<Element>
     private let parker: any Parking
@@ -37,8 +37,8 @@ public final class WorkerThread<Element: Sendable>: Sendable {
         var batch: [Element] = []
         var deadline: Instant? = body(&batch)
         while true {
-            // Read the flag before the drain. `stop` closes the mailbox before it sets the flag, so once the flag is
-            // set an empty mailbox stays empty.
+            // Read the stop flag before draining the mailbox. `stop` closes the mailbox before it sets the flag, so
+            // once the flag is set, an empty mailbox stays empty.
             let stops = stopping.isSet
             mailbox.drain(into: &batch)
             if !batch.isEmpty {
@@ -61,7 +61,7 @@ public final class WorkerThread<Element: Sendable>: Sendable {
         if mailbox.post(contentsOf: CollectionOfOne(element)) { parker.unpark() }
     }
 
-    /// Refuses further elements, lets the body handle those that wait, and joins the thread.
+    /// Refuses further elements, lets the thread process those already queued, and joins the thread.
     public func stop() {
         mailbox.close()
         stopping.set()

@@ -31,7 +31,7 @@ public struct LinuxPasswords: Passwords {
     /// Hashes a password with `crypt_rn`.
     /// - Parameter setting: the cost and salt, or a whole bcrypt hash, followed by a zero byte.
     private func crypt(_ password: [UInt8], _ setting: [CChar]) -> [UInt8]? {
-        // libxcrypt refuses longer phrases; bcrypt ignores the rest.
+        // bcrypt uses only the first 72 bytes of a password, and libxcrypt refuses longer ones.
         let phrase = password.prefix(72).map { CChar(bitPattern: $0) } + [0]
         var data = crypt_data()
         // SAFETY: phrase and setting end with a zero; `data` has the size passed and outlives the use of `text`, which

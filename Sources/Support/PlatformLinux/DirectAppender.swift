@@ -2,16 +2,17 @@ internal import Base
 internal import Glibc
 internal import Platform
 
-/// Appends to a file with `O_DIRECT`, in whole sectors of the device, into blocks that it has filled with zeros before.
+/// Appends to a file with `O_DIRECT`, in whole sectors of the device. It fills the blocks ahead of the data with zeros.
 ///
-/// Writing through the page cache would write whole pages. The zeros are needed because the first write to a block that
-/// is only reserved changes the file's extents, so that the sync would also commit the file system's journal. See
-/// docs/internals/storage.md, "Writes of the log".
+/// Writing through the page cache would write whole pages. The zeros keep syncs cheap: the first write to a
+/// preallocated block changes the file's extents, and the next sync must then also commit the file system's journal.
+/// See docs/internals/storage.md, "Writes of the log".
 final class DirectAppender: DiskAppender {
     /// The longest write that uses `O_DIRECT`. A longer write gains too little to justify a larger buffer.
     private static let longestWrite: Int = 1 << 20
-    /// The mean write size below which the appender zero-fills ahead: a write that reaches unwritten blocks fills them
-    /// up to the next multiple of `fillStep`. For longer writes the zeros would cost more than the journal commit.
+    /// While the mean write is smaller than this, a write that reaches unwritten blocks is padded with zeros to the
+    /// next multiple of `fillStep`. That saves later syncs a commit of the file system's journal. With larger writes,
+    /// the zeros would cost more than they save.
     private static let longestFillingMean: Int = 6 << 10
     private static let fillStep: Int64 = 256 << 10
     private static let pageSize: Int = 4096
@@ -45,7 +46,7 @@ final class DirectAppender: DiskAppender {
         try append(pieces.count, at: offset, limit: limit) { put in pieces.forEachPiece(of: 0..<pieces.count, put) }
     }
 
-    /// Implements both `append` methods.
+    /// Appends `count` bytes. The overloads for one buffer and for several buffers both call this.
     /// - Parameter fill: passes the `count` bytes to `put`, piece by piece and in order.
     private func append(
         _ count: Int, at offset: Int64, limit: Int64, _ fill: (_ put: (RawSpan) -> Void) -> Void
@@ -60,7 +61,8 @@ final class DirectAppender: DiskAppender {
             stop = min((stop / Self.fillStep + 1) * Self.fillStep, limit - limit % Int64(sector))
         }
         let length: Int = Int(stop - start)
-        // SAFETY: head + count ≤ length, which is at most the longest write and two sectors, or a short one and a step.
+        // SAFETY: `length` fits in `buffer`. It is at most `longestWrite` plus two sectors, or a short write plus
+        // `fillStep`. The data fit too, because head + count ≤ length.
         let sectors: UnsafeMutableRawBufferPointer = UnsafeMutableRawBufferPointer(rebasing: buffer[..<length])
         do throws(DiskError) {
             if end.take() != offset, head > 0 { try readSector(at: start) }

@@ -4,7 +4,7 @@ internal import Platform
 
 /// A second descriptor of an open file, with `O_DIRECT`. Its reads and writes are whole sectors in aligned memory.
 final class DirectFile: UncachedReader {
-    /// A multiple of every sector size that is accepted.
+    /// The alignment of buffers for `O_DIRECT`. It is a multiple of every supported sector size.
     private static let alignment: Int = 4096
 
     let file: LinuxFile
@@ -39,9 +39,11 @@ final class DirectFile: UncachedReader {
         return Array(memory.prefix(filled).dropFirst(head).prefix(count))
     }
 
-    /// Returns the device's physical sector size, or nil unless ext4 or XFS has mounted the device. To write a part of
-    /// a physical sector, the device would first have to read it. sysfs has a directory for each device that ext4 or
-    /// XFS has mounted, and a partition shares the `queue` directory of its disk.
+    /// Returns the device's physical sector size, or nil unless the device holds a mounted ext4 or XFS. The physical
+    /// size matters because a device must read a sector before it can write part of it.
+    ///
+    /// Both facts come from sysfs. It has a directory for each device with a mounted ext4 or XFS, and a partition uses
+    /// the `queue` directory of its disk.
     private static func sectorSize(of device: dev_t) -> Int? {
         let major: dev_t = (device >> 8) & 0xfff | (device >> 32) & 0xffff_f000
         let minor: dev_t = device & 0xff | (device >> 12) & 0xffff_ff00

@@ -3,14 +3,14 @@ internal import Glibc
 
 /// Returns freed heap memory to the system; glibc does so only for the end of a heap.
 package enum FreeMemory {
-    /// The shortest interval between two trims. It is long enough that the page faults for buffers that are needed
-    /// again cost less than 1 %.
+    /// The shortest interval between two calls of `malloc_trim`. At this interval, faulting the released memory back in
+    /// costs less than 1 %.
     private static let seconds: UInt32 = 3
 
-    /// Tunes malloc to keep freed buffers of up to 3 MiB in the heap for the next message, unless the environment
-    /// already tunes malloc. A new mapping for each buffer costs a page fault for every 4 KiB, which is most of the
-    /// time of a typical list request. Keeping larger buffers would fragment the heap, and triple the peak memory in a
-    /// burst of list requests.
+    /// Tunes malloc to keep freed buffers of up to 3 MiB in the heap for reuse, unless the environment already tunes
+    /// malloc. Mapping each buffer anew costs a page fault per 4 KiB, and those faults would take most of the time of a
+    /// typical list request. Keeping larger buffers would fragment the heap, and triple the peak memory in a burst of
+    /// list requests.
     package static func keepBuffers() {
         if getenv("GLIBC_TUNABLES").flatMap({ strstr($0, "_threshold") }) != nil { return }
         mallopt(M_MMAP_THRESHOLD, 3 << 20)

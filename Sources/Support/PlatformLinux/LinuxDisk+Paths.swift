@@ -26,9 +26,9 @@ extension LinuxDisk {
         {
             return
         }
-        // A failed `chown` is harmless if this process is the owner: only root may give a file away, and only root's
-        // files would lock the owner out. A hardened systemd unit's system call filter kills the process at `chown`, so
-        // under a filter the call is skipped when only the group would change.
+        // If this process already has the right user ID, `chown` could change only the group, and its failure is
+        // harmless. Only root may give a file away, and only root's files would lock the owner out. Under a system call
+        // filter, skip such a `chown` altogether, because a hardened systemd unit kills the process for it.
         let isOwn: Bool = status.st_uid == geteuid()
         guard isOwn && martlet_has_call_filter() || chown(target, status.st_uid, status.st_gid) == 0 || isOwn else {
             throw lastError("chown", target)

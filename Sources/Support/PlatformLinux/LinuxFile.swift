@@ -267,8 +267,8 @@ final class LinuxFile: DiskFile {
         let answer: Bool? = try? use("fcntl") { descriptor throws(DiskError) in
             var status: stat = stat()
             guard fstat(descriptor, &status) == 0, status.st_nlink == 0 else { return false }
-            // An `open` that breaks the lease would send SIGIO, which kills the process. Ask for SIGURG instead, which
-            // is ignored.
+            // If someone opens the file while this process holds a write lease (`F_SETLEASE`), the kernel sends SIGIO,
+            // which is fatal. Ask for SIGURG instead, which is ignored.
             guard fcntl(descriptor, setSignal, SIGURG) == 0, fcntl(descriptor, setLease, F_WRLCK) == 0 else {
                 return false
             }
@@ -285,7 +285,8 @@ final class LinuxFile: DiskFile {
             let result: Int32 = retryingInterrupts {
                 if kind == .openFileDescription {
                     let result: Int32 = fcntl(descriptor, openFileDescriptionSetLock, &whole)
-                    // Kernels before 3.15 and some sandboxes lack these locks. etcd uses `flock` there, too.
+                    // EINVAL means that `F_OFD_SETLK` is unsupported, as before Linux 3.15 and in some sandboxes. Fall
+                    // back to `flock` then, as etcd does.
                     if result == 0 || errno != EINVAL { return result }
                 }
                 return flock(descriptor, (isShared ? LOCK_SH : LOCK_EX) | LOCK_NB)
@@ -313,7 +314,7 @@ final class LinuxFile: DiskFile {
             guard let base = mmap(nil, capacity, PROT_READ, MAP_SHARED, descriptor, 0), base != MAP_FAILED else {
                 throw lastError("mmap", path)
             }
-            // SAFETY: the mapping just made; only LinuxMapping unmaps it.
+            // SAFETY: `base` is a new mapping of `capacity` bytes, and only `LinuxMapping` unmaps it.
             return LinuxMapping(of: self, base: UnsafeRawPointer(base), capacity: capacity)
         }
     }

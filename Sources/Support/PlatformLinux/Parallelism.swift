@@ -3,8 +3,8 @@ internal import Glibc
 
 /// The number of threads in each of the server's pools. See docs/operating/sizing.md, "More cores".
 package enum Parallelism {
-    /// The default limit on the threads of a pool. The member's iterations run one at a time, so more threads would
-    /// mostly cost memory.
+    /// The default limit on the threads of a pool. The member's state machine runs on one thread at a time, so more
+    /// threads would mostly cost memory.
     private static let usualLimit: Int = 8
     private static let fewestArenas: Int = 4
 

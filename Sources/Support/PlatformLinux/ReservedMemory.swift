@@ -4,8 +4,8 @@ public import Platform
 /// Zeroed memory at a fixed address. The kernel allocates each page at the first write, so a large reservation costs
 /// nothing. The simulated disk uses it for mappings of its files.
 public final class ReservedMemory: DiskMapping, @unchecked Sendable {
-    // SAFETY: both are constants, and the memory is mapped for the life of this object. The owner serialises writes;
-    // readers of `base` follow the rules of a file mapping, where a write is visible at once.
+    // SAFETY: `memory` and `capacity` are constants, and the memory is mapped for the life of this object. The owner
+    // serialises writes; readers of `base` follow the rules of a file mapping, where a write is visible at once.
     private let memory: UnsafeMutableRawPointer
     public let capacity: Int
 

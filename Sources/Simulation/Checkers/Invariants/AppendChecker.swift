@@ -7,7 +7,7 @@ package struct AppendChecker: Sendable {
         fileprivate var elements: Set<Int>
     }
 
-    /// The longest version of each list that was read.
+    /// For each list, the longest version that any read has returned.
     private var longest: [Int: [Int]] = [:]
     private var appended: [Int: Set<Int>] = [:]
 
@@ -18,7 +18,8 @@ package struct AppendChecker: Sendable {
     package func expectation(of list: Int) -> Expectation { Expectation(list: list, elements: appended[list] ?? []) }
 
     /// Checks the result of one read of a list.
-    /// - Parameter expectation: the value captured when a linearizable read began; nil for a read that may be stale.
+    /// - Parameter expectation: the elements that were acknowledged before a linearizable read began; nil for a read
+    ///   that may be stale.
     package mutating func read(_ elements: [Int], of list: Int, _ expectation: Expectation?) throws(Violation) {
         let known = longest[list] ?? []
         guard elements.starts(with: known) || known.starts(with: elements) else {

@@ -15,7 +15,8 @@ package struct LockChecker: Sendable {
     ///   - until: the earliest time at which the client's lease can end.
     ///   - now: the current time, on the same clock as `until`.
     package mutating func took(_ lock: Int, by client: Int, until: Int64, at now: Int64) throws(Violation) {
-        // An answer that arrives after the lease may have ended gives the client no claim to the lock.
+        // If the lease may already have ended when the client learns of its success, the client has no claim to the
+        // lock.
         guard until > now else { return }
         if let holder = holders[lock], holder.client != client, holder.until > now {
             throw Violation(

@@ -1,7 +1,7 @@
 /// Checks that a user's writes are accepted after an administrator has granted the permission, and refused after the
 /// administrator has revoked it.
 package struct PermissionChecker: Sendable {
-    /// The known state of the permission when a user's write begins.
+    /// What is known about a user's write permission at the moment when that user begins a write.
     package struct Expectation: Sendable {
         /// Whether the permission is granted; nil while a grant or a revocation is in flight, or has an unknown result.
         fileprivate var isGranted: Bool?
@@ -25,8 +25,8 @@ package struct PermissionChecker: Sendable {
     /// Records the response to a grant or a revocation.
     package mutating func changed(isGranted: Bool) { self.isGranted = isGranted }
 
-    /// Checks the outcome of a user's write against the permission, unless the permission changed while the write was
-    /// in flight.
+    /// Checks that a user's write was accepted exactly if the user had permission. Checks nothing if the permission was
+    /// unknown, or changed while the write was in flight.
     package func check(_ expectation: Expectation, isAccepted: Bool) throws(Violation) {
         guard expectation.changes == changes, let isGranted = expectation.isGranted, isGranted != isAccepted else {
             return

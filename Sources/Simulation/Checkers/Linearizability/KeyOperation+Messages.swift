@@ -46,11 +46,12 @@ extension KeyOperation {
         }
     }
 
-    /// Decodes a response.
-    /// - Parameter time: on the clock of `KeyOperation.call`.
+    /// Decodes the server's response to this operation.
+    /// - Parameter time: when the response arrived, on the same clock as `KeyOperation.call`.
     package func completion(at time: Int64, _ bytes: [UInt8]) throws -> Completion {
         func seen(_ kv: Mvccpb_KeyValue?) -> SeenValue? {
-            // A value that is not a number was not written by these operations, so no order explains it.
+            // The test's clients write only numbers. Map any other value to `.max`, so that the linearizability check
+            // fails.
             kv.map { SeenValue(UInt64(String(decoding: $0.value, as: UTF8.self)) ?? .max, modRevision: $0.modRevision) }
         }
         switch action {

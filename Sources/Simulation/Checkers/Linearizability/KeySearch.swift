@@ -1,12 +1,13 @@
-/// The search for a linear order of one key's operations.
+/// Searches for a linearization of the operations on one key.
 ///
-/// Calls and returns are in a doubly linked list, ordered by time. Each operation called before the first return may be
-/// the next one. A chosen operation is removed from the list, and restored when the search backtracks.
+/// The operations' calls and returns are events in a doubly linked list, ordered by time. Any operation that was called
+/// before the list's first return may be linearized next. The chosen operation's events are removed from the list, and
+/// restored when the search backtracks.
 struct KeySearch {
-    /// A node of the search: the set of operations that are already ordered, and the key's state after them.
+    /// A search state: the set of operations linearized so far, and the key's state after them.
     ///
-    /// The operations with a response are numbered by call, so the completed ones are nearly a prefix, and only the
-    /// words after the full ones are stored.
+    /// The set is a bit set. Operations with a response are numbered in call order, so their bits begin with a long run
+    /// of ones. `full` counts the words of that run, and `rest` stores only the remaining words.
     private struct Configuration: Hashable {
         var full: Int
         var rest: [UInt64]
@@ -26,7 +27,7 @@ struct KeySearch {
     /// The operations with a response, sorted by time of call, followed by the operations without a response.
     private let operations: [KeyOperation]
     private let answered: Int
-    /// The revision at which a read saw each operation's value. It is set only for operations without a response.
+    /// For each write that got no response, the revision at which a read saw its value; nil for other operations.
     private let seenAt: [Int64?]
 
     /// The calls and returns as a doubly linked list. Event 0 is the list's head, and the index -1 ends the list.
@@ -35,7 +36,7 @@ struct KeySearch {
     private var returnOf: [Int]
 
     private var done: [UInt64]
-    /// The number of leading words of the bit set `done` in which all bits are set.
+    /// The number of leading all-ones words in `done`, the bit set of linearized operations.
     private var full = 0
     private var unanswered: [UInt64]
     private var taken: [(operation: Int, before: KeyState)] = []
@@ -55,7 +56,7 @@ struct KeySearch {
                 seen.insert(value.value)
                 if let revision = value.modRevision { revisions[value.value] = revision }
             }
-            // A swap with an unknown result may also have seen the value.
+            // Count a compare-and-swap's expected value as seen: even without a response, the swap may have matched it.
             if case .compareAndSwap(let expected?, _) = operation.action { seen.insert(expected) }
         }
         // A write with an unknown result whose value was never read makes no difference, so it is left out. A delete
@@ -80,7 +81,7 @@ struct KeySearch {
             moments.append((operation.call, number, true))
             if let completion = operation.completion { moments.append((completion.time, number, false)) }
         }
-        // Operations that touch in time count as concurrent, so calls are sorted first.
+        // At equal times, sort calls before returns, so that those operations count as concurrent.
         moments.sort { ($0.time, $0.isCall ? 0 : 1, $0.operation) < ($1.time, $1.isCall ? 0 : 1, $1.operation) }
         for (_, operation, isCall) in moments {
             let event = events.count
@@ -95,7 +96,8 @@ struct KeySearch {
         var stuck: [Int] = []
         var event = events[0].next
         while answeredTaken < answered {
-            // Each operation with a response that is not chosen yet has its return in the list.
+            // The event list cannot end here: it still holds the return of each answered operation that is not yet
+            // linearized.
             precondition(event > 0, "a return is missing")
             let operation = events[event].operation
             if events[event].isCall {
@@ -109,7 +111,7 @@ struct KeySearch {
                 }
                 continue
             }
-            // An operation returned before it could be chosen: backtrack.
+            // The search has reached the return of an operation that it could not linearize, so backtrack.
             if taken.count >= deepest.count, stuck.isEmpty || taken.count > deepest.count {
                 deepest = taken.map(\.operation)
                 stuck = candidates()
@@ -127,8 +129,8 @@ struct KeySearch {
         return .linearizable
     }
 
-    /// Chooses the operation as the next one.
-    /// - Returns: false if the resulting configuration was already searched.
+    /// Makes `operation` the next one in the linearization.
+    /// - Returns: false if the resulting search state was already visited.
     private mutating func take(_ operation: Int, _ after: KeyState) -> Bool {
         mark(operation)
         let rest = Array(done[full...])
@@ -183,7 +185,8 @@ struct KeySearch {
         if next >= 0 { events[next].previous = previous }
     }
 
-    /// Puts an event back into the list. Events must be put back in the reverse order of their `unlink` calls.
+    /// Puts a call or return back into the linked list of events. Calls of `link` must be in the reverse order of the
+    /// `unlink` calls.
     private mutating func link(_ event: Int) {
         let previous = events[event].previous
         let next = events[event].next
@@ -191,7 +194,7 @@ struct KeySearch {
         if next >= 0 { events[next].previous = event }
     }
 
-    /// The operations that were called before the first return in the list.
+    /// Returns the operations that may be linearized next: those called before the earliest remaining return.
     private func candidates() -> [Int] {
         var found: [Int] = []
         var event = events[0].next

@@ -1,15 +1,16 @@
 /// Decides whether a history of concurrent operations is linearizable: each operation takes effect on a single copy of
 /// the data at one moment between its call and its response (Herlihy and Wing, 1990).
 ///
-/// Each key is checked separately, because linearizability is a local property. The search is that of Wing and Gong
-/// (1993) with Lowe's memory of configurations already tried (2017): the set of operations done and the key's state. If
-/// the history has revisions, they must increase along the order found, which also prunes the search.
+/// Each key is checked separately, because linearizability is a local property. The search algorithm is from Wing and
+/// Gong (1993). As in Lowe (2017), it remembers the search states already tried, each a set of linearized operations
+/// and the key's state. If the history has revisions, they must increase along the order found, which also prunes the
+/// search.
 package enum LinearizabilityChecker {
     /// The limits of a search. They are counts instead of times, so that the result is the same on every machine.
     package struct Limits: Sendable {
         /// The maximum number of configurations (search states) to try for one key.
         package var configurations = 4_000_000
-        /// The maximum memory for the configurations of one key, in words of eight bytes.
+        /// The maximum memory for the visited search states of one key, in words of eight bytes.
         package var words = 64_000_000
 
         package init() {}
@@ -28,9 +29,9 @@ package enum LinearizabilityChecker {
     /// A key without a linear order, and the longest partial order found.
     package struct Violation: Sendable, CustomStringConvertible {
         package var key: Int
-        /// The last operations of the longest partial order that the search found.
+        /// The last operations of the longest valid sequence that the search for a linearization found.
         package var explained: [KeyOperation]
-        /// The operations that were candidates to follow `explained`, none of which can be next.
+        /// The operations whose timing would let them follow `explained`, but none of which leads to a linearization.
         package var unexplained: [KeyOperation]
 
         package var description: String {
@@ -65,7 +66,7 @@ struct KeyState: Hashable {
     var revision: Int64 = 0
 
     /// The state after `operation`, or nil if its response is impossible in this state.
-    /// - Parameter revision: the revision of the change made by an operation without a response, if a read saw it.
+    /// - Parameter revision: if `operation` got no response, the revision at which a read saw its value.
     func after(_ operation: KeyOperation, seenAt revision: Int64?) -> KeyState? {
         guard let completion = operation.completion else { return changed(by: operation.action, at: revision) }
         switch completion.answer {

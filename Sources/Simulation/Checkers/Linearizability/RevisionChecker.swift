@@ -1,8 +1,8 @@
 /// Checks a whole history against etcd's guarantees for revisions: each change has a unique revision, revisions
 /// increase in real time across all keys, and a response with revision n shows the store after change n.
 ///
-/// O(n log n). It finds the violations that the search for a linear order finds for single keys, as far as responses
-/// contain revisions, and also violations across keys.
+/// O(n log n). Where responses contain revisions, this finds the same violations as `LinearizabilityChecker`. It also
+/// finds violations that span several keys.
 package enum RevisionChecker {
     package struct Violation: Error, Sendable, CustomStringConvertible {
         package var rule: String

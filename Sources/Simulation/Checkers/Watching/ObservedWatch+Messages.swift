@@ -12,8 +12,8 @@ extension ObservedEvent {
 }
 
 extension ObservedResponse {
-    /// - Parameter response: a response for this watch. Pass a progress notification for the whole stream to each of
-    ///   its watches.
+    /// Converts an etcd response for one watch. If a progress notification is for the whole stream, pass it to each of
+    /// the stream's watches.
     package init(_ response: Etcdserverpb_WatchResponse) {
         self.init(revision: response.header.revision)
         isCreated = response.created

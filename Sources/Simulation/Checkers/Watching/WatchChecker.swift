@@ -37,7 +37,7 @@ package struct WatchChecker: Sendable {
     }
 
     /// Records a write with an unknown result.
-    /// - Parameter changes: including all deletions that it may have made.
+    /// - Parameter changes: the write's changes, including every deletion that it may have made.
     package mutating func mayHaveWritten(_ changes: [ObservedChange]) { unacknowledged.append(changes) }
 
     /// Records a requested compaction: events up to that revision may lack the previous values.
@@ -79,9 +79,9 @@ package struct WatchChecker: Sendable {
         return (history, unseen)
     }
 
-    /// Matches each event whose revision is in no write's response to an unacknowledged write, and adds that write to
-    /// `all`.
-    /// - Returns: the changes of the unacknowledged writes that remain unmatched.
+    /// Finds the writes that got no response but did happen, and adds them to `all`. A watch event reveals such a write
+    /// if no acknowledged write has the event's revision.
+    /// - Returns: the changes of the unacknowledged writes that no watch has reported.
     private func addUnacknowledged(
         seenBy traces: [WatchTrace], to all: inout [Int64: [ObservedChange]]
     ) throws(Violation) -> Set<ObservedChange> {
@@ -103,7 +103,7 @@ package struct WatchChecker: Sendable {
                 let what = changes.map(\.description).sorted()
                 throw Violation(watch: watch, fault: "nobody wrote \(what) at \(revision)")
             }
-            // A key that did not exist could not be deleted.
+            // Keep only those of the write's deletions that a watch reported: deleting a missing key makes no event.
             all[revision] = left.remove(at: write).filter { $0.value != nil || changes.contains($0) }
         }
         return Set(left.joined())

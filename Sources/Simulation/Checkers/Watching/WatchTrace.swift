@@ -14,7 +14,7 @@ package struct WatchTrace: Sendable {
 
     package let name: String
     package let subject: ObservedSubject
-    /// The start revision; nil until `created` determines it, if the watch begins with the next revision.
+    /// The watch's start revision. If the client gave none, this is nil until the `created` response arrives.
     private(set) var start: Int64?
     private(set) var phase = Phase.opened
     private(set) var events: [ObservedEvent] = []
@@ -29,7 +29,7 @@ package struct WatchTrace: Sendable {
     /// revision is valid.
     package private(set) var resumeRevision: Int64?
 
-    /// - Parameter start: the start revision; nil for the next one.
+    /// - Parameter start: the watch's start revision; nil to start after the store's current revision.
     package init(_ name: String, _ subject: ObservedSubject, from start: Int64? = nil) {
         self.name = name
         self.subject = subject

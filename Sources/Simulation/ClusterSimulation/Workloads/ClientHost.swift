@@ -96,7 +96,7 @@ extension World: MachineHost {
 
     package func restart(_ member: Int, raisesClusterVersion: Bool) throws {
         cluster.configure(member) { $0.raisesClusterVersion = raisesClusterVersion }
-        // A member that is down gets the flag when its fault ends.
+        // Leave a member that is down. It gets the new setting when it restarts at the end of its fault.
         guard cluster.members[member] != nil else { return }
         try stop(member)
         try start(member)

@@ -42,7 +42,8 @@ package final class Corruptions: Workload {
 
     private func awaitRepair() { group.wait(.milliseconds(500)) { [unowned self] in compare(world.members[...], nil) } }
 
-    /// Reads the key at each member in turn, and compares the results. A quarantined member refuses the read.
+    /// Reads the corrupted key at each member in turn, and compares the results. A member that knows its data to be
+    /// wrong refuses the read.
     private func compare(_ members: ArraySlice<Int>, _ expected: [Mvccpb_KeyValue]?) {
         guard let member = members.first else { return disarm { [unowned self] in again() } }
         group.call(Requests.range("corrupted"), at: member) { [unowned self] result in

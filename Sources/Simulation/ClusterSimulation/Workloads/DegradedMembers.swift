@@ -20,17 +20,17 @@ package final class DegradedMembers: Workload {
         var concernsDisk: Bool { self != .starvation && self != .freeze }
     }
 
-    /// The counts of the calls at one member since the last check.
+    /// Counts the calls at one member since the last periodic check.
     private struct Tally {
         var calls: Int = 0
         var bad: Int = 0
         var lastBad: String = ""
     }
 
-    /// The two limits on the WAL backlog that runs use: one that the load reaches in seconds, and one that it never
-    /// reaches.
+    /// The two limits on the bytes that may wait for the WAL's disk; each run uses one. This workload reaches the first
+    /// limit in seconds, and never reaches the second.
     static let backlogBounds: [Int] = [200_000, MemberConfiguration().logBacklogBytes]
-    /// The store's quota, which a member that compacts no history reaches in half a minute.
+    /// The store's quota in bytes. A member that fails to compact its history reaches it in half a minute.
     static let quota: Int64 = 2 << 20
     private static let value: String = String(repeating: "v", count: 4_000)
     private static let interval: Duration = .milliseconds(200)
@@ -72,7 +72,7 @@ package final class DegradedMembers: Workload {
     private func call(_ body: ClientRequest.Body, at member: Int) {
         let start: Instant = world.now
         group.call(body, at: member, timeout: .seconds(1)) { [unowned self] result in
-            // Take the revision for compactions from reads. The puts that a frozen member has queued may fill the
+            // Learn the revision to compact from reads, not from puts. A paused member's queued puts may fill the
             // quota, and then no put succeeds.
             if case .range = body, case .success(let bytes) = result {
                 revision = max(revision, try Requests.decoded(Etcdserverpb_RangeResponse.self, bytes).header.revision)
@@ -179,7 +179,8 @@ package final class DegradedMembers: Workload {
         if world.cluster[member].openingLines.contains(where: { $0.message.hasPrefix("the log is older") }) {
             throw Violation("the backend is not ahead of the log", "m\(member) has found it so at its start")
         }
-        // Wait before the check, because the peers count a disk as strained for another ten election timeouts.
+        // Wait before checking that the member serves clients again: its peers consider its disk slow for ten more
+        // election timeouts.
         group.wait(.seconds(15)) { [unowned self] in
             guard world.cluster[member].core.state.servesClients else {
                 throw Violation(

@@ -5,10 +5,10 @@ internal import MartletMVCC
 internal import MartletMemberCore
 internal import SwiftProtobuf
 
-/// A workload that overloads the background work. One client rewrites keys in batches and compacts its history, and
-/// another grants leases that it never renews. Both cause several times the work that the members would do on their
-/// timers alone. The history that awaits compaction and the leases that await revocation must stay bounded at every
-/// member.
+/// A workload that overloads compaction and lease revocation. One client rewrites keys in batches and compacts the
+/// history, and another grants leases that it never renews. Each client creates several times the work that the
+/// members' timers alone would clear. At every member, the uncompacted history and the unrevoked leases must stay
+/// bounded.
 package final class Flood: Workload {
     private static let keys: Int = 32
     private static let batchesPerCompaction: Int = 20

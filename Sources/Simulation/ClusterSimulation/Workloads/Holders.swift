@@ -81,7 +81,8 @@ package final class Holders: Workload {
         }
     }
 
-    /// Reads the key shortly before the promised time ends.
+    /// Reads the key attached to `lease` shortly before `end`, the time until which the last renewal guarantees the
+    /// lease.
     private func verify(_ lease: Int64, until end: Instant) {
         let time = end + .milliseconds(-30)
         guard now < time else { return again() }

@@ -17,7 +17,7 @@ package final class LateRenewals: Workload {
     private static let timeToLive: Int64 = 2
     /// The time between two renewals. It is less than the TTL, even on a clock that runs 5 % fast.
     private static let interval: Duration = .milliseconds(1_850)
-    /// The time within which a request is certain to reach an iteration of a running member.
+    /// The time within which a running member is certain to start processing a request.
     private static let delivery: Duration = .milliseconds(2)
 
     package let group: ClientGroup

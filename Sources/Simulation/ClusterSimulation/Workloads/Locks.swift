@@ -61,7 +61,8 @@ package final class Locks: Workload {
     /// renewal.
     private static func end(since sent: Int64) -> Int64 { sent + (.seconds(timeToLive) - margin).inNanoseconds }
 
-    /// Holds the lock through a random number of renewals. Then the client either releases the lock or vanishes.
+    /// Holds the lock through a random number of lease renewals. Then the client either releases the lock or abandons
+    /// it, as if it had crashed.
     private func hold(_ lock: Int, _ client: Int, _ lease: Int64, _ done: @escaping () -> Void) {
         guard !group.isStopped, group.random.chance(4, in: 5) else {
             if group.random.chance(1, in: 2) { return done() }

@@ -15,8 +15,8 @@ package final class Permissions: Workload {
     package let group: ClientGroup
     private let clients: Int
     private var checker = PermissionChecker()
-    /// The number in the current key's name. A grant or revocation without a response may take effect at any later
-    /// time, so the workload then moves on to a new key.
+    /// The number in the name of the key whose permission is being tested. It is incremented when a grant or revocation
+    /// gets no response, because that change may still take effect on the old key at any time.
     private var generation = 0
     private var key: String { "permitted/\(generation)" }
 

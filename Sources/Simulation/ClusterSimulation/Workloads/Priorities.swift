@@ -8,7 +8,7 @@ internal import Simulation
 /// priorities, and one may be at a remote site. Each transfer must go to a higher priority, must double the wait before
 /// the next transfer between the same two members, and must fail no write unless it coincides with a fault.
 final class Priorities: Workload {
-    /// A leader's process, and the target of its transfers.
+    /// Identifies the leadership transfers from one process of a leader to one target member.
     private struct Pair: Hashable {
         var leader: Int
         var process: Int
@@ -26,8 +26,8 @@ final class Priorities: Workload {
     private var transfers: [Pair: (count: Int, last: Instant)] = [:]
     /// The send time of the newest write that each member has acknowledged.
     private var served: [Int: Instant] = [:]
-    /// The start time of the last leadership transfer, if its writes are to be checked: it began in a healthy cluster,
-    /// and no other kind of transfer has followed it.
+    /// The start time of the last priority-driven leadership transfer, during which no write may fail. It is nil if the
+    /// cluster was unhealthy at that time, or if another kind of transfer has followed.
     private var judged: Instant?
 
     init(_ group: ClientGroup, _ world: World, mayBeFar: Bool) {
@@ -58,8 +58,8 @@ final class Priorities: Workload {
                 guard let judged, (judged + timeout / -2...judged + timeout).contains(sent), isCalm(before: judged)
                 else { return }
                 guard case .failure(let failure) = result else { return group.count("writes during a transfer") }
-                // The logs are so short that a remote member may receive its own write inside a snapshot, and then
-                // cannot answer the client.
+                // Excuse the failure if a snapshot was sent. Raft logs are so short here that a distant member may
+                // receive its own write inside a snapshot, and then cannot answer the client.
                 guard world.cluster.snapshotsSent == snapshots else { return }
                 throw Violation(
                     "a transfer for priority fails no write", "at m\(member), \(sent - judged) after it: \(failure)")
@@ -95,7 +95,8 @@ final class Priorities: Workload {
         guard other.leaderPriority > own.leaderPriority else { throw Violation("leadership moves upwards", text) }
         let first: Duration = own.electionTimeout * own.priorityWaitTimeouts * Self.tolerance
         var count: Int = 0
-        // After twice the longest wait, a member may have forgotten its earlier transfers, so the count starts again.
+        // A leader doubles its wait before each repeated transfer, up to 128 times `first`. After twice that time it
+        // may have forgotten its earlier transfers, so count them from zero again.
         if let former = transfers[pair], world.now - former.last < first * 256 {
             count = former.count
             group.count("transfers repeated")

@@ -46,7 +46,8 @@ package final class Registers: Workload {
         return KeyOperation(client: client, key: key, action: action, call: 0)
     }
 
-    /// - Parameter done: called with whether there was a response.
+    /// Sends an operation, and records it in the history that is checked for linearizability.
+    /// - Parameter done: called with true if the operation got a response.
     private func perform(
         _ operation: KeyOperation, at member: Int? = nil, _ done: @escaping (Bool) throws -> Void
     ) throws {

@@ -13,7 +13,7 @@ internal import SwiftProtobuf
 package final class Replacements: Workload {
     package let group: ClientGroup
     private let machines: any MachineHost
-    /// The number of voters between two replacements.
+    /// The number of voters that the cluster has while no member is being replaced.
     private let voters: Int
     /// Called when a membership change has been acknowledged.
     var onChange: (() -> Void)?
@@ -84,7 +84,8 @@ package final class Replacements: Workload {
         }
     }
 
-    /// - Parameter done: called if the removal was acknowledged.
+    /// Removes a member from the cluster.
+    /// - Parameter done: called only if the removal was acknowledged.
     private func remove(_ id: UInt64, _ done: @escaping () -> Void) {
         group.call(.memberRemove(MemberID(id))) { [unowned self] result in
             guard case .success = result else { return start() }

@@ -9,10 +9,9 @@ internal import Platform
 internal import Simulation
 internal import SwiftProtobuf
 
-/// A workload in which a runaway client writes without end into a store that has a reserve above its quota, while
-/// another client keeps updating one key. Only the runaway client may be refused, no NOSPACE alarm may be raised, and
-/// the bytes in use must stay bounded. At the end, deleting the runaway's keys must bring the store back under its
-/// quota.
+/// A workload in which one client writes without end, while a second client keeps updating one key. The store has
+/// reserve space above its quota. Only the first client may be refused, no NOSPACE alarm may be raised, and the bytes
+/// in use must stay bounded. At the end, deleting the first client's keys must bring the store back under its quota.
 package final class Runaway: Workload {
     private enum Kind: CaseIterable { case creates, updates, inventsPrefixes }
 

@@ -9,15 +9,15 @@ internal import Simulation
 /// a delay between a tenth of an election timeout and three timeouts. In some runs the leader is killed during the
 /// delay.
 ///
-/// No quorum is faster than any single member, so no member may refuse clients. Slow disks alone must neither depose a
-/// leader nor prevent an election. ``SimulationRun`` also compares the progress with that of a control run without the
-/// health policy.
+/// A slow member may refuse clients only if a quorum of the others is faster, so here no member may refuse them. Slow
+/// disks alone must neither depose a leader nor prevent an election. ``SimulationRun`` also compares the number of
+/// completed puts with a second run, in which slow members never refuse clients or give up the leadership.
 final class SharedDelays: Workload {
     private enum Kind: CaseIterable { case syncs, pauses, links, syncsAndLinks }
 
     private static let progress: String = "puts under a delay"
-    /// The phases of the workload in election timeouts: the time before the delay begins (`onset`), its length
-    /// (`duration`), and the time into it after which a put must still succeed (`settling`).
+    /// The workload's timing, in election timeouts. The disks or links become slow after `onset`, and stay slow for
+    /// `duration`. A put must still succeed when they have been slow for `settling`.
     private static let onset: Int = 4
     private static let duration: Int = 40
     private static let settling: Int = 24
@@ -42,8 +42,8 @@ final class SharedDelays: Workload {
         killsLeader = group.random.chance(1, in: 2)
     }
 
-    /// Compares a run with its control run, which has no health policy. Returns a violation if the run completed fewer
-    /// than 90 % as many puts.
+    /// Returns a violation if a run completed fewer than 90 % as many puts as its `control` run. In the control run,
+    /// slow members never refuse clients or give up the leadership.
     static func compare(_ counts: [String: Int], with control: [String: Int]) -> Violation? {
         let own: Int = counts[progress, default: 0]
         let other: Int = control[progress, default: 0]
@@ -62,7 +62,8 @@ final class SharedDelays: Workload {
 
     private func put(round: Int) {
         guard !group.isStopped else { return }
-        // The value is large enough for the WAL backlog to reach the smaller of its two possible limits.
+        // Use a value large enough that the bytes waiting for the WAL's disk reach their limit, in runs with a low
+        // limit.
         let body: ClientRequest.Body = Requests.put("delayed", String(repeating: "v", count: 2_000))
         group.call(body, at: world.members[round % world.members.count], timeout: configuration.requestTimeout) {
             [unowned self] result in
@@ -124,8 +125,9 @@ final class SharedDelays: Workload {
             if !killsLeader, term != formerTerm {
                 throw Violation("slow disks depose no leader", "\(summary): term \(formerTerm), then \(term)")
             }
-            // An election cannot always be required. As in etcd, a fast candidate times out on a much slower voter, and
-            // without pre-vote both followers keep becoming candidates within one sync.
+            // Require a new leader only where an election can succeed. As in etcd, a fast candidate times out while it
+            // waits for a much slower voter. And without pre-vote both followers keep becoming candidates within one
+            // sync.
             let canElect: Bool = configuration.preVote && (slow.count == world.memberCount || delay <= timeout * 1.3)
             if !killsLeader || canElect, lastPut ?? since < since + timeout * Self.settling {
                 throw Violation("a cluster with slow disks goes on", summary)

@@ -7,13 +7,12 @@ internal import MartletMemberCore
 internal import MartletWatch
 internal import SwiftProtobuf
 
-/// A workload that enables authentication, and then lets *strangers*, clients without credentials, call every member in
-/// whatever state it is.
+/// A workload that enables authentication. Clients without credentials then call every member, whatever its state.
 ///
-/// As in etcd, an existing member may not know yet that authentication is on, so it is checked only from its first
-/// refusal on. After a restart it may also answer a status request, from a state that a power loss has rolled back. A
-/// member that was added later must serve a stranger nothing, and must never lack a key that was written before it
-/// joined.
+/// As in etcd, an existing member may not know yet that authentication is on, so it is checked only after it has first
+/// refused such a client. After a restart it may also answer a status request, from a state that a power loss has
+/// rolled back. A member that was added later must serve these clients nothing, and must never lack a key that was
+/// written before it joined.
 final class UnauthenticatedClients: Workload {
     private static let rule: String = "a member answers only from what it knows"
     private static let key: String = "secret"
@@ -28,7 +27,7 @@ final class UnauthenticatedClients: Workload {
     let group: ClientGroup
     private let world: World
     private let clients: Int
-    /// The index of the first member that was started after the key was written.
+    /// The index of the first member that joined after this workload wrote its protected key.
     private var firstNewMember: Int = 0
     private var haveRefused: Set<Int> = []
 
@@ -47,8 +46,8 @@ final class UnauthenticatedClients: Workload {
         }
     }
 
-    /// Sends one call, and schedules the next without waiting for the response: a member that is holding one call must
-    /// get further calls, too.
+    /// Sends one call, and schedules the next without waiting for the response. A member that delays its answer to one
+    /// call must still get further calls.
     private func act() {
         // Prefer the newest member, because it may not have received any state yet.
         let member: Int = group.random.chance(1, in: 2) ? world.members.last ?? 0 : group.anyMember()

@@ -32,6 +32,7 @@ package final class VersionChanges: Workload {
         }
     }
 
+    /// Sends a `Downgrade` request.
     /// - Parameter done: called with the cluster's version, or with nil after a failure.
     private func request(
         _ action: Etcdserverpb_DowngradeRequest.DowngradeAction, _ version: String = "",

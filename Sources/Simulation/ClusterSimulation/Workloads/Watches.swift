@@ -31,7 +31,7 @@ package final class Watches: Workload {
     private var checker = WatchChecker()
     private var traces: [WatchTrace] = []
     private var lastValue = 0
-    /// The revision of the final write, which all open watches must report before the run ends.
+    /// The revision of the write that the workload makes at the end of a run. All open watches must report that write.
     private var lastRevision: Int64?
 
     /// - Parameters:
@@ -182,7 +182,8 @@ package final class Watches: Workload {
 
     // MARK: The end
 
-    /// Whether no calls are in flight or, after the final write, whether all watches have caught up with that write.
+    /// Whether the workload has nothing left to wait for. Before its end-of-run write, that means no calls are in
+    /// flight. Afterwards, it means that all open watches have reported that write.
     package var isIdle: Bool {
         guard let lastRevision else { return group.pending == 0 }
         return watchers.allSatisfy { watcher in

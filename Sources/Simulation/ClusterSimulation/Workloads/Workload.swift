@@ -38,7 +38,7 @@ package final class ClientGroup {
     let host: any ClientHost
     var random: SeededGenerator
     private(set) var isStopped = false
-    /// The number of calls in flight, plus the number of pauses within unfinished operations.
+    /// The number of calls in flight, plus the number of operations that are pausing between two calls.
     private(set) var pending = 0
     var counts: [String: Int] = [:]
     /// The mean pause of a client between two operations.
@@ -61,7 +61,7 @@ package final class ClientGroup {
         return members[random.next(below: members.count)]
     }
 
-    /// Lets a client act after a pause, unless the group has stopped.
+    /// Runs `action` after a random pause, unless these clients have been stopped by then.
     func later(_ action: @escaping () throws -> Void) {
         let nanoseconds = random.next(below: Int(2 * pause.inNanoseconds) + 1)
         host.schedule(after: .nanoseconds(Int64(nanoseconds))) { [unowned self] in
@@ -93,7 +93,8 @@ package final class ClientGroup {
         call(.compaction(Requests.encoded(request)), done)
     }
 
-    /// Continues an operation after a pause, whether or not the group has stopped.
+    /// Runs `action` after `time`, even if these clients have been stopped, so that an operation in progress can
+    /// finish.
     func wait(_ time: Duration, _ action: @escaping () throws -> Void) {
         pending += 1
         host.schedule(after: time) { [unowned self] in

@@ -46,9 +46,9 @@ public struct ApplyChecksum: Sendable, Equatable {
 
     /// The checksums of the most recent finished intervals, ascending by index.
     public private(set) var finished: [Interval] = []
-    /// The number of the current interval, counted from 0.
+    /// The number of the current interval of `intervalLength` log entries, counted from 0.
     private var number: UInt64 = 0
-    /// Whether `crc` covers the current interval from its first entry.
+    /// Whether `crc` covers the current interval of log entries from its first entry.
     private var isWhole = false
     private var crc = CRC32C()
 
@@ -56,8 +56,8 @@ public struct ApplyChecksum: Sendable, Equatable {
     public init() { isWhole = true }
 
     /// Resumes the checksum after the entry at `index`.
-    /// - Parameter stored: the result of `encoded(at:)` for that entry. With any other value, an interval that has
-    ///   already begun gets no checksum.
+    /// - Parameter stored: the result of `encoded(at:)` for that entry. With any other value, checksumming starts only
+    ///   with the next interval of `intervalLength` entries.
     package init(after index: LogIndex, stored: [UInt8]?) {
         let next = index.rawValue
         number = next / Self.intervalLength
@@ -72,10 +72,10 @@ public struct ApplyChecksum: Sendable, Equatable {
         isWhole = true
     }
 
-    /// Encodes the state of the current interval as of the entry at `index`: the index and the checksum, both big
-    /// endian, then the version. Returns nil if the checksum lacks the beginning of the interval.
+    /// Encodes the running checksum as of the entry at `index`: the index and the CRC, both big endian, then `version`.
+    /// Returns nil if the CRC does not cover the entry's interval of the log from its beginning.
     package func encoded(at index: LogIndex) -> [UInt8]? {
-        // The entry may be a configuration change that already belongs to the next interval.
+        // The entry at `index` may be a configuration change that lies after the interval of entries that `crc` covers.
         guard isWhole, !endsBefore(index) else { return nil }
         var out: [UInt8] = []
         out.append(bigEndian: index.rawValue)
@@ -107,7 +107,8 @@ public struct ApplyChecksum: Sendable, Equatable {
         }
         assert(zip(finished, finished.dropFirst()).allSatisfy { $0.index < $1.index }, "windows do not ascend")
         let next = (index.rawValue - 1) / Self.intervalLength
-        // If intervals were skipped, they contained only configuration changes, or were not applied on this member.
+        // The next interval of log entries gets no checksum if intervals were skipped. A skipped interval contained
+        // only configuration changes, or was not applied on this member.
         isWhole = next == number + 1
         number = next
         crc = CRC32C()

@@ -1,5 +1,5 @@
-/// The top-level buckets of the backend, all but `martlet` created at start even when they stay empty.
-/// Format: docs/formats/backend.md, "Buckets".
+/// The top-level buckets of the backend. All except `martlet` are created at start-up, even if they stay empty. Format:
+/// docs/formats/backend.md, "Buckets".
 public enum BackendBucket: Int, CaseIterable, Sendable {
     case alarm
     case auth
@@ -51,13 +51,13 @@ public enum MetaKey {
 public enum MartletKey {
     /// The cluster version of the program that created the file; only files created by Martlet have it.
     public static let founded = Array("founded".utf8)
-    /// The key of the apply checksum's state for the current interval; see `ApplyChecksum`.
+    /// The key of the running checksum over the effects of applied log entries; see `ApplyChecksum`.
     public static let effectsHash = Array("effectsHash".utf8)
-    /// The quarantine record: why the member that owns the file serves no clients, because its data were proven to
-    /// differ from the other members' data.
+    /// The key of the record that says why this member serves no clients. It is written when the member's data are
+    /// proven to differ from the other members' data.
     public static let quarantine = Array("quarantine".utf8)
-    /// The key of the record of what the store held when it reached its quota. From that record a restarted or new
-    /// member knows which prefixes have grown since.
+    /// The key under which the size of each key prefix is recorded when the store reaches its quota. A restarted or new
+    /// member learns from it which prefixes have grown since.
     package static let reserveMarks: [UInt8] = Array("reserveMarks".utf8)
     package static let reserveLeases: [UInt8] = Array("reserveLeases".utf8)
 }

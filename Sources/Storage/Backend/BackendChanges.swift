@@ -50,7 +50,7 @@ struct PendingTable: Sendable {
 /// Everything that one commit writes.
 struct BackendChanges: Sendable {
     var rows = RowBuffer()
-    /// The rows to delete, in ascending order. Each is in the file or in the batch that is being written.
+    /// The rows to delete, in ascending order. Each is already in the file, or is being written by the running commit.
     private(set) var removedRows: [RowKey] = []
     private(set) var tables = [PendingTable](repeating: PendingTable(), count: BackendBucket.allCases.count)
     /// The number of puts and deletes recorded so far.
@@ -77,7 +77,8 @@ struct BackendChanges: Sendable {
         assert(rows.rows.first.map { key.revision < $0.revision } ?? true, "row \(key.revision) is not in the file")
         operations += 1
         if let last = removedRows.last, key < last {
-            // Removals arrive out of order only when a second compaction starts from the first row within one commit.
+            // Keep the list sorted. A removal arrives out of order only if a second compaction starts, again from the
+            // first row, before the next commit.
             var low = 0
             var high = removedRows.count
             while low < high {

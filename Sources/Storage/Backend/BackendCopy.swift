@@ -10,9 +10,10 @@ public final class BackendCopy: Sendable {
     /// The size of the whole copy in bytes.
     public var size: Int64 { image.size }
 
-    /// Reads a piece of the copy; pieces may have any size and order. O(count), with a read from the disk.
+    /// Reads a piece of this copy of the backend's file. Pieces may have any size and order. O(count), with a read from
+    /// the disk.
     /// - Returns: `count` bytes from `offset`, fewer only at the end.
-    /// - Throws: also when the copy has expired because it kept too many pages from being reused.
+    /// - Throws: on a failed read, or if the copy has expired because it kept too many pages from being reused.
     public func read(at offset: Int64, count: Int) throws(BackendError) -> [UInt8] {
         let bytes: [UInt8]
         do throws(BoltError) { bytes = try image.read(at: offset, count: count) } catch { throw BackendError(error) }
@@ -31,7 +32,7 @@ public final class BackendCopy: Sendable {
         }
     }
 
-    /// Releases the version of the file that the copy has pinned. A second call has no effect.
+    /// Ends this copy, so that the backend's file can reuse the pages that it was reading. A second call has no effect.
     public func close() { image.close() }
 }
 

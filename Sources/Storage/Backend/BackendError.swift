@@ -14,7 +14,7 @@ public enum BackendError: Error, Equatable, Sendable, CustomStringConvertible {
     /// Another process has the file at this path open.
     case locked(String)
     case malformedRow(bucket: String, key: [UInt8], reason: String)
-    /// The index has a revision without a row in the backend.
+    /// The in-memory key index lists a revision for which the backend has no row.
     case missingRow(Revision)
 
     public var description: String {

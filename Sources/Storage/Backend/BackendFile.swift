@@ -16,7 +16,7 @@ public final class BackendFile: Sendable {
         public var creatorVersion: String?
         /// Bytes of freed pages that one reader may keep from being reused; a reader that keeps more expires.
         public var maxPinnedBytes = 4 << 30
-        /// See `Database.Options.cacheBytes`.
+        /// The size of the largest file that is expected to stay in the page cache; see `Database.Options.cacheBytes`.
         public var cacheBytes: Int = .max
 
         public init() {}
@@ -44,7 +44,8 @@ public final class BackendFile: Sendable {
         return file
     }
 
-    /// Opens the file at `path`; does not write to an existing file. Call `createBuckets` before anything but `schema`.
+    /// Opens the file at `path` without writing to an existing file. Only `schema` may be called on the result until
+    /// `createBuckets` has run.
     public static func openUntouched(
         _ path: String, on disk: any Disk, options: Options = Options(), reader: (any OpenScanObserver)? = nil
     ) throws(BackendError) -> BackendFile {
@@ -73,8 +74,8 @@ public final class BackendFile: Sendable {
         try Self.open(path, on: disk, options: options, finalPath: database.path)
     }
 
-    /// Makes the file's content durable, even if the last sync before the start failed, and creates missing buckets. In
-    /// a file that had no buckets it also records `Options.creatorVersion`.
+    /// Creates missing buckets, and makes the file's content durable even if the previous process's last sync failed.
+    /// If the file had no buckets, this also records `Options.creatorVersion`.
     public func createBuckets() throws(BackendError) {
         do throws(BoltError) {
             try database.rewriteMetaPage()
@@ -149,8 +150,8 @@ public final class BackendFile: Sendable {
         do throws(BoltError) { return try database.check() } catch { throw BackendError(error) }
     }
 
-    /// Verifies about `bytes` more of the file as the next step of a scrub.
-    /// - Returns: true when the scrub has finished its pass over the file.
+    /// Verifies the page checksums of about `bytes` more of the file. `scrub` keeps the position between calls.
+    /// - Returns: true when the whole file has been verified.
     package func step(_ scrub: inout Scrub, bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) { return try scrub.step(in: database, bytes: bytes) } catch { throw BackendError(error) }
     }
@@ -170,8 +171,8 @@ public final class BackendFile: Sendable {
         return CommitResult(version: try read())
     }
 
-    /// Prefetches the pages of `rows` together, unless a sample finds them in memory. Old rows are seldom cached, and
-    /// faulting them in would wait for one page after another, each with a large read-ahead.
+    /// Prefetches the pages of `rows` together, unless a sample of the rows is already in memory. Old rows are seldom
+    /// cached. Page faults would load their pages one at a time, each with a large read-ahead.
     private func load(_ rows: [RowKey]) throws(BackendError) {
         guard rows.count >= Self.sampledRows else { return }
         let version: StoredVersion = try read(named: "compaction")
@@ -180,8 +181,8 @@ public final class BackendFile: Sendable {
         version.load([rows.map(\.revision)], limit: .max)
     }
 
-    /// The keys of a bucket whose changes a write applies. A partial copy of the file takes only those keys that it has
-    /// already copied.
+    /// Selects the keys of a bucket to which a write applies its changes. During defragmentation, the new file takes
+    /// changes only for the keys that have already been copied into it.
     enum Extent: Equatable {
         case all
         case through([UInt8])
@@ -210,7 +211,8 @@ public final class BackendFile: Sendable {
                 if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
                 }
-                // New rows sort after all existing rows, so only a file with the whole bucket takes them.
+                // New rows sort after all existing rows. A file that is being filled by defragmentation therefore takes
+                // them only once it has the whole bucket.
                 if !changes.rows.isEmpty, extent(.key) == .all {
                     try transaction.putSorted(changes.rows.run(withRemoved: !compacts), in: BackendBucket.key.nameBytes)
                 }
@@ -246,7 +248,7 @@ public final class BackendFile: Sendable {
 }
 
 extension RowBuffer {
-    /// The rows in the form that `putSorted` requires, without a copy of their values.
+    /// Returns the buffered rows as a sorted batch for `putSorted`, without copying their values.
     fileprivate func run(withRemoved: Bool) -> SortedRun {
         var keys: [UInt8] = []
         var items: [SortedRun.Item] = []

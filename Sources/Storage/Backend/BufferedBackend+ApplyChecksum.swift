@@ -1,10 +1,12 @@
 public import Base
 internal import MartletBolt
 
-// These methods feed the apply checksum. The applier calls them at the beginning and the end of each log entry.
+// These methods compute `ApplyChecksum`, the checksum over each log entry's writes that members compare. They are
+// called before and after each entry is applied.
 extension BufferedBackend {
-    /// Marks the beginning of an entry: all writes up to `endChecksumming` belong to it.
-    /// - Parameter state: the store's figures for the checksum, evaluated only at the end of a checksum interval.
+    /// Marks the beginning of applying a log entry. All writes until `endChecksumming` count as that entry's effects.
+    /// - Parameter state: returns the store's revisions and key count. It is called only when an interval of
+    ///   `ApplyChecksum.intervalLength` entries has ended.
     public func beginChecksumming(of index: LogIndex, state: () -> [Int64]) {
         precondition(!isChecksumming, "entry \(index) begins before the previous one has ended")
         precondition(index > consistentIndex, "entry \(index) is applied again, after \(consistentIndex)")
@@ -13,7 +15,8 @@ extension BufferedBackend {
         isChecksumming = true
     }
 
-    /// Marks the end of the current entry, and adds its rows to the apply checksum. O(bytes that the entry wrote).
+    /// Marks the end of applying a log entry, and adds the rows that it wrote to the checksum that members compare.
+    /// O(bytes that the entry wrote).
     public func endChecksumming() {
         precondition(isChecksumming, "no entry has begun")
         isChecksumming = false

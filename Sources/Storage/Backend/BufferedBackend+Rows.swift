@@ -23,13 +23,13 @@ extension BufferedBackend {
         pending.operations += 1
     }
 
-    /// The revision of the last row that was put since the last `freeze`; nil if there is none.
+    /// The revision of the newest buffered row that has not been handed to a commit yet; nil if there is none.
     package var lastPendingRow: Revision? { pending.rows.rows.last?.revision }
 
     /// The oldest row that is not committed yet, or nil if all are. Earlier rows are in ``committedVersion``.
     package var firstBufferedRow: Revision? { (frozen.rows.rows.first ?? pending.rows.rows.first)?.revision }
 
-    /// Whether a new row at `revision` comes after all rows of the frozen batch (invariant 2 of `BufferedBackend`).
+    /// Whether a new row at `revision` comes after all rows that the running commit is writing.
     private func followsFrozenRows(_ revision: Revision) -> Bool {
         frozen.rows.rows.last.map { $0.revision < revision } ?? true
     }
@@ -74,7 +74,8 @@ extension BufferedBackend {
 
     /// Appends the slices that hold a buffered row's value to `pieces`, without a copy. The slices never change, so any
     /// thread may read them.
-    /// - Returns: the length of the value, or nil if the row is in the file or too new to be sealed.
+    /// - Returns: the length of the value, or nil if the row is in the file, or in the end of the buffer that is still
+    ///   being appended to.
     package func shareRow(_ revision: Revision, to pieces: inout [ArraySlice<UInt8>]) -> Int? {
         switch buffered(revision) {
         case .pending(let range): pending.rows.bytes.share(range, to: &pieces) ? range.count : nil
@@ -103,8 +104,8 @@ extension BufferedBackend {
         var removedFrozen = frozen.firstRemoved(from: start)
         var removedPending = pending.firstRemoved(from: start)
         let isNoneRemoved = removedFrozen == frozen.removedRows.count && removedPending == pending.removedRows.count
-        /// Whether a compaction has removed the row. Both lists of removed rows ascend, as the visited rows do, so the
-        /// position in each list only moves forward.
+        /// Whether a compaction has removed the row at `revision`. Rows are visited in ascending order, so the searches
+        /// in the sorted lists of removed rows only move forward.
         func isRemoved(_ revision: Revision) -> Bool {
             func passed(_ list: [RowKey], _ position: inout Int) -> Bool {
                 while position < list.count, list[position].revision < revision { position += 1 }

@@ -46,7 +46,7 @@ public final class BufferedBackend {
     public var liveBytes: Int { sizeInUse + frozen.byteCount + pending.byteCount }
     /// The file's headroom: the free bytes that it keeps when it shrinks, because they will be filled again.
     package var headroom: Int = 0
-    /// The headroom that the last frozen batch passed to the file.
+    /// The value of `headroom` (the free bytes to keep in the file) when the last commit began.
     private var frozenHeadroom: Int = 0
     /// The number of buffered row removals after which a commit is due.
     package var removalLimit: Int = .max
@@ -54,10 +54,11 @@ public final class BufferedBackend {
     public private(set) var commits = 0
     /// The checksum over the effects of all entries applied so far.
     public internal(set) var applyChecksum: ApplyChecksum
-    /// Whether an entry is being applied. If so, `checksumStart` is the offset of its first row in the pending rows.
+    /// Whether a log entry is being applied. If so, its rows begin at offset `checksumStart` in `pending.rows`.
     var isChecksumming = false
     var checksumStart = 0
-    /// Whether the pending rows hold only a part of their last revision. No commit may begin while this is true.
+    /// Whether the write buffer holds only some of the rows of its newest revision. No commit may begin while this is
+    /// true.
     package var isInsideRevision: Bool = false
 
     /// Creates an empty write buffer on top of a committed version of the file.
@@ -127,15 +128,15 @@ public final class BufferedBackend {
 
     // MARK: Commit
 
-    /// Bytes of the changes since the last `freeze`.
+    /// Bytes of the buffered changes that have not been handed to a commit yet.
     public var pendingBytes: Int { pending.byteCount }
     /// Whether a commit would write anything: changes, or a step of shrinking the file.
     public var hasChanges: Bool {
         !pending.isEmpty || consistentIndex != frozenIndex || isReclaiming
     }
 
-    /// Whether the changes since the last `freeze` concern more than keys and leases: members, users, versions or
-    /// marks.
+    /// Whether a change that waits for the next commit concerns a bucket other than `key` and `lease`, such as those of
+    /// members, users and metadata.
     package var hasPendingSettings: Bool { pending.hasSettings }
     /// An estimate of ``size`` and ``sizeInUse`` once all buffered changes are in the file.
     package var expectedSizes: (size: Int, inUse: Int) {
@@ -146,17 +147,17 @@ public final class BufferedBackend {
 
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
     public var isReclaiming: Bool { stored.statistics.hasReclaimWork || headroom < frozenHeadroom }
-    /// The number of the commit that will contain all changes so far, counted like `commits`. Once an entry has been
-    /// applied there is such a commit even without changes, because the consistent index has moved.
+    /// The value that `commits` will have once all changes so far are in the file. That commit happens even if the
+    /// applied entries changed nothing, because they advanced the consistent index.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }
-    /// Whether a limit requires a commit now, before the interval has passed.
+    /// Whether the write buffer has reached a limit, so that a commit is due without waiting for the commit interval.
     public var needsCommit: Bool {
         pending.operations >= limits.batchOperations || pending.byteCount >= limits.batchBytes
             || pending.removedRows.count >= removalLimit
     }
 
     /// Whether a compaction has buffered so many removals that it should wait for the next commit. The threshold rises
-    /// with the new rows, so a compaction can always remove more rows than clients add.
+    /// with the number of new rows in the buffer, so a compaction can always remove more rows than clients add.
     package var hasEnoughRemovals: Bool { pending.removedRows.count - 2 * pending.rows.count >= removalLimit }
 
     /// Moves all changes so far into a batch for the next commit. Returns nil if there are no changes, a commit is
@@ -187,14 +188,15 @@ public final class BufferedBackend {
         return CommitBatch(changes: frozen, headroom: headroom)
     }
 
-    /// Switches reads to another view or copy of the last committed version.
+    /// Makes reads use `version`, which must have the same content as the last commit, such as a defragmented copy.
     public func move(to version: StoredVersion) {
         stored = version
         size = version.statistics.size
         sizeInUse = version.statistics.sizeInUse
     }
 
-    /// Adopts the version that the commit of the frozen batch has produced.
+    /// Finishes the commit that `freeze()` began: switches reads to the new version of the file, and drops the buffered
+    /// changes that it contains.
     public func committed(_ result: consuming CommitResult) {
         precondition(isCommitting, "no commit is running")
         precondition(

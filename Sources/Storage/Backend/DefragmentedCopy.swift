@@ -10,9 +10,9 @@ public import Platform
 ///
 /// Invariant: the buckets in `done`, and the one in `position` up to its key, equal those of the source.
 public final class DefragmentedCopy {
-    /// The minimum number of items in a step, as long as they fit in `longestStretch` times the step's bytes. Each step
-    /// rewrites the last leaf of the step before and leaves its pages free; the minimum keeps that waste small when
-    /// values are large.
+    /// The minimum number of items that one call of `step` copies, unless they exceed `longestStretch` times the
+    /// requested bytes. Each call rewrites the previous call's last leaf and so leaves free pages behind. The minimum
+    /// keeps that waste small when values are large.
     private static let fewestItems: Int = 16
     private static let longestStretch: Int = 8
 
@@ -22,8 +22,8 @@ public final class DefragmentedCopy {
     package let path: String
     private var done: Set<[UInt8]> = []
     private var position: (bucket: [UInt8], last: [UInt8])?
-    /// The bytes that commits have added to the source since the last step. The next step copies that many extra bytes,
-    /// so that the copy catches up.
+    /// The bytes that commits have added to the original file since the last call of `step`. The next call copies that
+    /// many extra bytes, so that defragmentation catches up.
     private var addedBytes: Int = 0
 
     /// Creates an empty file in the source's directory, under a name that Martlet and etcd remove at start-up.
@@ -35,12 +35,14 @@ public final class DefragmentedCopy {
         target = try source.createSuccessor(at: path, on: disk)
     }
 
-    /// Copies about `bytes` more of the source, or up to eight times as much if the values are large.
-    /// - Returns: true when the copy equals the source.
-    /// - Throws: `.damaged` for a damaged page of the source, which must not get a valid checksum.
+    /// Copies about `bytes` more of the original file into the new one, or up to eight times as much if the values are
+    /// large.
+    /// - Returns: true when the new file has all data of the original.
+    /// - Throws: `.damaged` if the original has a damaged page. Copying it would give wrong data a valid checksum.
     public func step(bytes: Int) throws(BackendError) -> Bool {
         do throws(BoltError) {
-            // Commits to a damaged source skip compactions, which the copy would replay, so the two would differ.
+            // Give up if the original file is damaged. Its commits then skip a compaction's removals while the new file
+            // would apply them, so the two files would differ.
             if let damage = source.database.damage { throw damage }
             let version: ReadTransaction = try source.database.beginVerifiedRead(named: "defragmentation")
             defer { version.close() }
@@ -58,8 +60,8 @@ public final class DefragmentedCopy {
         }
     }
 
-    /// Returns the bucket to copy next, or nil if all are done. Bucket `key` comes last, so that its new rows are
-    /// copied once instead of being replayed with each commit.
+    /// Returns the bucket to copy next, or nil if all are done. Bucket `key` comes last, because every commit has to be
+    /// repeated on the buckets that are already copied.
     private func nextBucket(in version: ReadTransaction) throws(BoltError) -> [UInt8]? {
         if let position { return position.bucket }
         let names: [[UInt8]] = try version.bucketNames().filter { !done.contains($0) }
@@ -93,7 +95,8 @@ public final class DefragmentedCopy {
         return block.count
     }
 
-    /// Replays a batch that has been committed to the source on the keys that are already copied.
+    /// Repeats in the new file a batch that has been committed to the original file. Only the keys that have already
+    /// been copied are changed.
     public func follow(_ batch: CommitBatch) throws(BackendError) {
         addedBytes += batch.byteCount
         try target.write(batch.changes) { bucket in
@@ -103,9 +106,9 @@ public final class DefragmentedCopy {
         }
     }
 
-    /// Durably replaces the source file with the complete copy.
-    /// - Returns: the file to use from now on. Readers of the source can go on until it is closed.
-    /// - Throws: `BackendError` if the source stays in use; `ReplaceableFile.Failure` if a restart may find either
+    /// Durably replaces the original file with its complete, defragmented copy.
+    /// - Returns: the file to use from now on. Readers of the original can go on until it is closed.
+    /// - Throws: `BackendError` if the original stays in use; `ReplaceableFile.Failure` if a restart may find either
     ///   file.
     public func replaceSource() throws -> BackendFile {
         precondition(position == nil && !done.isEmpty, "the copy is not complete")

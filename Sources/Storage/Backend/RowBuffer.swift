@@ -1,7 +1,7 @@
 internal import Base
 
-/// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in one
-/// string of bytes, which is sealed in pieces, so that other threads can read rows without a copy.
+/// New rows of bucket `key` that are not in the file yet, in revision order. Row keys and values alternate in one byte
+/// buffer. Each full piece of that buffer becomes immutable, so that other threads can read its rows without a copy.
 ///
 /// Invariants: rows ascend strictly by revision; no main revision between the first and the last is missing, because
 /// every revision of the store changes at least one key.
@@ -30,7 +30,8 @@ package struct RowBuffer: Sendable {
         var keySize: Int { isTombstone ? RowKey.size + 1 : RowKey.size }
     }
 
-    /// The approximate maximum size of a sealed piece of rows. A reader of one row keeps its whole piece in memory.
+    /// The approximate size at which a piece of the row buffer is closed and becomes immutable. A reader of one row
+    /// keeps that row's whole piece in memory.
     private static let pieceBytes: Int = 32 << 10
 
     private(set) var bytes: GatheredBytes = GatheredBytes()
@@ -76,7 +77,8 @@ package struct RowBuffer: Sendable {
     /// key, else O(log rows).
     func lowerBound(_ revision: Revision) -> Int {
         guard let first = rows.first, first.revision < revision else { return 0 }
-        // Each main revision in between has at least one row, so the row cannot be at a lower position.
+        // Every main revision has at least one row, so the row's position is at least its distance in main revisions
+        // from the first row.
         let guess = revision.main &- first.main
         var low = 0
         if guess >= 0, guess < Int64(rows.count) {

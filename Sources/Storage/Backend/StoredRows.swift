@@ -38,8 +38,8 @@ package struct StoredRows {
         return true
     }
 
-    /// Checks that the version was still pinned while the rows were read.
-    /// - Throws: if the version has expired, in which case the appended bytes may be wrong.
+    /// Checks that the file's pages were not reused while the rows were being read from them.
+    /// - Throws: if the read transaction has expired. The bytes that `append` has copied may then be wrong.
     package func confirm() throws(BackendError) {
         do throws(BoltError) { try values.checkOpen() } catch { throw BackendError(error) }
     }

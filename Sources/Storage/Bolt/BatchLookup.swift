@@ -1,8 +1,8 @@
 /// Looks up many keys of a bucket in batches, and holds views of their values in the mapped file. Call `find`, read the
-/// values with `withValue`, and then call `checkOpen` before you trust them.
+/// values with `withValue`, and then call `checkOpen` before you trust what you have read.
 ///
-/// A search starts at the lowest branch of the previous search if that branch covers its key. The leaves of a batch of
-/// keys are prefetched together, because cache misses are most of the cost of a search.
+/// A search skips the upper levels of the tree if its key lies below the same lowest branch page as the previous key.
+/// The leaves of a batch of keys are prefetched together, because cache misses are most of the cost of a search.
 package struct BatchLookup {
     /// The branch page directly above a leaf, and the range of keys that the branch covers.
     private struct Parent {

@@ -33,7 +33,7 @@ public enum BoltError: Error, Equatable, Sendable {
     case keyRequired
     case keyTooLarge(count: Int)
     case valueTooLarge(count: Int)
-    /// The keys of a run do not ascend strictly; `index` is the first item that is out of order.
+    /// The keys of a `SortedRun` do not ascend strictly; `index` is the first item that is out of order.
     case unsorted(index: Int)
 }
 

@@ -1,5 +1,5 @@
-/// The child of a branch item, or the root of a bucket: an unchanged page of the file, or a node that the write
-/// transaction changes.
+/// A reference to a subtree in a write transaction. It is either an unchanged page of the file, or a mutable in-memory
+/// copy of a page (a node).
 enum Child {
     case page(UInt64)
     case leaf(Leaf)

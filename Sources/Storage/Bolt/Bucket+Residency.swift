@@ -17,9 +17,10 @@ extension Bucket {
 
     /// Loads the pages that hold the given keys into memory, and blocks until they are there.
     ///
-    /// Exactly the needed pages of each tree level are requested together. Page faults would wait for one page at a
-    /// time, and each would trigger a large read-ahead.
-    /// - Parameter limit: the bytes of leaves to load for each group. The group's remaining keys are skipped.
+    /// For each level of the tree, the needed pages are requested from the disk together. Page faults would wait for
+    /// one page at a time, and each would trigger a large read-ahead.
+    /// - Parameter limit: the most bytes of leaves to load for each list of keys in `groups`. The rest of that list is
+    ///   skipped.
     package func load(_ groups: [[[UInt8]]], limit: Int) {
         let version: DatabaseVersion = transaction.version
         var searches: [(key: [UInt8], group: Int, page: UInt64)] = groups.enumerated().flatMap { group, keys in

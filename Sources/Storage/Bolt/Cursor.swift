@@ -86,8 +86,8 @@ public struct Cursor: Sendable {
         }
     }
 
-    /// Makes the element that the path points at the current item. If the index is outside its leaf, moves on to the
-    /// nearest item in the given direction. Returns false if there is no such item.
+    /// Sets the cursor's current item to the element at the end of `path`. If that index is outside its leaf, the
+    /// cursor moves on to the nearest item in the given direction. Returns false if there is no such item.
     private mutating func settle(forward: Bool) throws(BoltError) -> Bool {
         assert(element == nil, "a cursor that fails to move must be on no item")
         while true {

@@ -12,7 +12,7 @@ package final class DamagedDatabase {
         package var from: [UInt8]?
         /// The exclusive upper bound of the lost keys, or nil if the gap is at the end of the bucket.
         package var upTo: [UInt8]?
-        /// Whether the page may have been a branch, whose leaves can be intact.
+        /// Whether the damaged page may have been a branch. The leaves below it may then still be intact.
         package var mayHideLeaves: Bool
         /// The items that result from reading the damaged page as a leaf anyway. Any of their bytes may be wrong.
         package var remnants: SortedRun
@@ -23,7 +23,7 @@ package final class DamagedDatabase {
 
     /// Whether the last commit is, or may be, unreadable. The previous version is then read instead.
     package private(set) var lacksLastCommit: Bool = false
-    /// The top-level buckets; nil if the root bucket of both versions is damaged.
+    /// The top-level buckets by name. It is nil if neither meta page leads to an intact root bucket.
     private var buckets: [[UInt8]: [UInt8]]?
     private let file: any DiskFile
     private var loader: PageLoader

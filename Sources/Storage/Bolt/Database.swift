@@ -87,7 +87,7 @@ public final class Database: Sendable {
     }
 
     /// The first damage that a reader or the writer has found since the file was opened. Once there is damage, commits
-    /// stop vacuuming the file.
+    /// stop moving pages to shrink the file.
     package var damage: BoltError? { source.damage.withLock { $0 } }
 
     /// Makes the next read of each page verify its checksum again.
@@ -137,8 +137,8 @@ public final class Database: Sendable {
             guard !state.isWriting else { throw .writerActive }
             state.isWriting = true
             state.readers.expire(over: options.maxPinnedBytes / pageSize, state.space.free)
-            // Pages that the last commit freed are still reachable from the older meta page, so they wait for one more
-            // commit; and all freed pages wait for the readers whose versions use them.
+            // Make freed pages reusable once no reader's version uses them. Pages that the last commit freed wait for
+            // one more commit, because the older meta page still leads to them.
             let oldest = state.readers.oldest ?? .max
             let current = state.meta.transactionID
             precondition(oldest <= current || oldest == .max, "a reader's version was never committed")
@@ -151,8 +151,8 @@ public final class Database: Sendable {
         return WriteTransaction(database: self, meta: meta, space: space, reclaimable: reclaimable)
     }
 
-    /// Makes the opened version durable. After a commit whose last sync failed, its meta page may exist only in the
-    /// page cache, and a later sync does not write it, so this writes the page again. All other pages were durable
+    /// Makes the opened version durable by writing and syncing its meta page again. If a commit's last sync failed,
+    /// that page may exist only in the page cache, and a later sync would not write it. All other pages were durable
     /// before the meta page was written.
     ///
     /// Call it before anything relies on the version, such as the removal of the WAL that led to it.

@@ -52,8 +52,8 @@ extension Database {
             options.opensWithoutLock
             ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
         var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
-        // Count all free pages as newly freed: the previous process may have exited before it vacuumed the file, or may
-        // not vacuum at all.
+        // Count all free pages as newly freed, so that the next commits shrink the file if it is too long. The previous
+        // process may have exited before shrinking it, or may never shrink files.
         space.vacuum.released(free.freeCount)
         return Database(
             file: file, source: source, options: options, meta: meta,
@@ -65,7 +65,8 @@ extension Database {
     private static func map(
         _ file: any DiskFile, size: Int, wanted: Int, pageSize: Int
     ) throws(BoltError) -> any DiskMapping {
-        // A single deletion can rewrite every key, and after a restart the mapping must be large enough to replay it.
+        // Leave room for the file to more than double. One deletion can write a tombstone for every key, and a restart
+        // must be able to replay that deletion.
         var capacity = max(wanted, size * 2 + size / 2)
         let least: Int = max(size + size / 2, 1 << 30)
         while true {
@@ -81,15 +82,15 @@ extension Database {
     ) throws(BoltError) -> any DiskFile {
         if options.opensWithoutLock { return try onDisk { () throws(DiskError) in try disk.open(path, .read) } }
         if let file = try openExisting(path, on: disk, options: options) { return file }
-        // If the database has been set aside, another process is between the two renames that replace it. Creating an
-        // empty file now would take the database's place.
+        // If the file has been renamed to a temporary name, another process is in the middle of replacing it. An empty
+        // file created now would take the real database's place.
         guard try onDisk({ () throws(DiskError) in try ReplaceableFile(path, on: disk).asidePath() }) == nil else {
             throw .locked(file: path)
         }
         let file = try onDisk { () throws(DiskError) in try disk.open(path + ".tmp.new", .create) }
         try lock(file)
-        // The previous holder of this lock may have renamed the file, which is then the database and must not be
-        // truncated.
+        // Look for the database again: the process that held the lock before may have renamed the temporary file to
+        // `path`. The locked file is then the database, and must not be truncated.
         if let existing = try openExisting(path, on: disk, options: options) {
             try? file.close()
             return existing
@@ -151,7 +152,7 @@ extension Database {
     }
 
     /// Rebuilds the freelist by walking all reachable pages. Pages that no version uses are free. Pages that only the
-    /// older meta page reaches are pending, as if the newest transaction had freed them, so that the older version
+    /// older meta page reaches count as freed by the newest transaction. They are not reused yet, so the older version
     /// stays readable until its meta page is replaced.
     ///
     /// The walk reads every page in use and verifies its checksum: each start checks the whole file.
@@ -189,8 +190,8 @@ extension Database {
         return (free, isChecksummed)
     }
 
-    /// Collects the pages that only the older version reaches. An interrupted writer may have reused some of them
-    /// already (bbolt does so), so damage there ends the walk and is not an error.
+    /// Collects the pages that only the older of the two meta pages leads to. An interrupted writer may have reused
+    /// some of them already, as bbolt does. Damage therefore ends the search but is not an error.
     private static func previousPages(
         _ source: PageSource, newest: Reachability, older: Meta?, fileSize: Int64
     ) -> Reachability? {

@@ -24,11 +24,11 @@ struct Freelist: Sendable {
     private(set) var pendingCount = 0
     /// The index in `words` at which a search starts. All earlier words have no free page.
     private var firstWord = 0
-    /// The length of a run that a search has failed to find. Requests for at least this many consecutive pages fail
+    /// A number of consecutive free pages that a search has failed to find. Requests for at least this many fail
     /// without another search.
     private var missingRun = Int.max
-    /// For each short length, a page before which no free run of that length begins. Without it each search would pass
-    /// all shorter runs again.
+    /// Where to start searching for n consecutive free pages, indexed by n for small n. No such run begins earlier.
+    /// Without these positions, each search would pass all shorter runs again.
     private var searchStarts: [UInt64] = Array(repeating: 0, count: Tree.maxSharedPages + 1)
     /// The lowest page that has become free since `searchStarts` was updated.
     private var lowestInserted: UInt64?
@@ -122,7 +122,8 @@ struct Freelist: Sendable {
             return page
         }
         if let inserted = lowestInserted.take() {
-            // A run that contains the inserted page may begin before it.
+            // A newly freed page can complete a run of free pages that begins before it, so move the search starts
+            // back.
             for length in searchStarts.indices {
                 searchStarts[length] = min(searchStarts[length], inserted - min(inserted, UInt64(length)))
             }
@@ -167,7 +168,7 @@ struct Freelist: Sendable {
         assert(isConsistent, "the counts differ from the free and pending pages")
     }
 
-    /// Returns the number of pending pages that transactions after `transactionID` stopped using.
+    /// Returns the number of pages that transactions after `transactionID` have freed and that cannot be reused yet.
     func pendingCount(after transactionID: UInt64) -> Int {
         var count = 0
         for entry in pending.reversed() {

@@ -4,10 +4,10 @@ internal import Synchronization
 /// A backup of one version of the database as a complete file, which is read in parts while commits continue. Snapshots
 /// are made from such backups.
 ///
-/// Both meta pages are valid and contain the version, the second with the preceding transaction id, as in bbolt's own
-/// copies; transaction 0 has none, so both pages have id 0. Pages that the version does not use are zeros, so all
-/// backups of a version are equal and contain no deleted data. A part is returned only when every page in use up to its
-/// end has been verified.
+/// Both meta pages are valid and describe that version. As in bbolt's own copies, the second has the preceding
+/// transaction id, or 0 if the first has 0. Pages that the version does not use are zeros, so all backups of a version
+/// are equal and contain no deleted data. A part is returned only when every page in use up to its end has been
+/// verified.
 ///
 /// The backup ends with `close()`, or when its last reference is released. It expires when it pins more than
 /// `Database.Options.maxPinnedBytes` of pages: `read` then throws `.readerExpired`. Any thread may use it.
@@ -106,8 +106,9 @@ public final class HotBackup: Sendable {
         return length
     }
 
-    /// Throws if the transaction has ended or expired while pages were being read. The fence orders the reads of the
-    /// pages before the read of the flag, as in a seqlock. It pairs with the fence in `ReaderList.expire`.
+    /// Throws if the transaction has ended or expired while pages were being read. As in a seqlock, the fence ensures
+    /// that the pages are read before the transaction's state is checked. It pairs with the fence in
+    /// `ReaderList.expire`.
     private func checkStillOpen() throws(BoltError) {
         atomicMemoryFence(ordering: .acquiring)
         try transaction.checkOpen()

@@ -17,7 +17,7 @@ struct Meta: Equatable, Sendable {
     /// The high-water mark: the first page id never used.
     var pageCount: UInt64
     var transactionID: UInt64
-    /// The fields that this library adds, or nil if bbolt has written the meta page.
+    /// The fields that this library appends to bbolt's meta page format, or nil if bbolt has written the page.
     var addition: MetaAddition?
 
     /// The meta page, 0 or 1, that holds this version.

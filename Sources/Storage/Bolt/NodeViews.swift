@@ -34,7 +34,7 @@ struct BranchView {
         return try page?.childIndex(for: key) ?? 0
     }
 
-    /// Returns the branch as a mutable node, which is created from the page on the first call.
+    /// Returns a mutable in-memory copy of the branch. The first call creates it from the branch's page.
     mutating func makeNode(in tree: Tree) throws(BoltError) -> Branch {
         if let node { return node }
         guard let page, case .branch(let made) = try tree.node(.page(page.id)) else {

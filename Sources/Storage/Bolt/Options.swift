@@ -22,8 +22,8 @@ extension Database {
         /// the freelist, so storing it only helps other programs that read the file.
         public var persistFreelist = false
         /// The bytes of pages that a commit may move towards the start of the file, so that the file can be truncated.
-        /// With 0 the file only grows, as bbolt's does. This limit and `vacuumVisits` apply per 128 MiB of the file, up
-        /// to 16 GiB.
+        /// With 0 the file only grows, as bbolt's does. This limit and `vacuumVisits` are multiplied by the file's size
+        /// in units of 128 MiB, by a factor from 1 to 128.
         public var vacuumBytes = 512 << 10
         /// The number of pages that a commit may visit while it searches for pages to move.
         public var vacuumVisits = 1024

@@ -10,7 +10,7 @@ struct Page {
     let count: Int
     let isLeaf: Bool
     /// The mapped file. The reference is unowned so that a page is a trivial value and a search updates no reference
-    /// counts. That is safe because the user of a page retains the transaction, which retains the source.
+    /// counts. That is safe because the user of a page retains the transaction, which retains the mapped file.
     unowned(unsafe) let source: PageSource
 
     /// The number of overflow pages that follow this page and belong to it.
@@ -130,7 +130,8 @@ struct Page {
         return span.map { KeySpan(first: first, beyond: $0.beyond) }
     }
 
-    /// The number of elements from which a search tries interpolation. Smaller pages use only binary search.
+    /// The fewest elements that a page must have for a search to try interpolation. Smaller pages use only binary
+    /// search.
     private static let fewElements = 4
 
     /// Returns the range of elements that the binary search for `key` must cover. All elements before the range are
@@ -177,8 +178,8 @@ struct KeySpan {
 
 extension KeySpan {
     /// Estimates the offsets of a key's element and of the key itself in a leaf page. The estimate assumes that the
-    /// keys are consecutive numbers, as revisions are before a compaction, and that all items have the same size. It
-    /// lets a search prefetch the header, the element and the key together instead of waiting for each in turn.
+    /// keys are consecutive numbers, as revisions are before a compaction, and that all items have the same size. With
+    /// it a search can prefetch the page header, the element and the key together.
     @inline(__always) func likelyPlace(of key: PageBytes, pageSize: Int) -> (element: Int, key: Int)? {
         let items = Int(truncatingIfNeeded: beyond &- first)
         let index = Int(truncatingIfNeeded: key.leadingWord &- first)

@@ -100,8 +100,8 @@ struct PageBytes: @unchecked Sendable {
 
     /// A checksum of the first `length` bytes, a multiple of 8. See docs/formats/bolt.md, "PageChecksum".
     ///
-    /// Every step is a bijection of the state for given bytes and of the bytes for a given state, so a change within
-    /// one 8-byte word is always detected; any other change is missed with a probability of 2^-64.
+    /// Each mixing step is a bijection both of the running state and of the input word. A change within one 8-byte word
+    /// is therefore always detected. Any other change is missed with a probability of 2^-64.
     func checksum(_ length: Int) -> UInt64 {
         precondition(length >= 0 && length <= count && length & 7 == 0)
         let prime: UInt64 = 0x9E37_79B9_7F4A_7C15
@@ -329,8 +329,8 @@ final class PageChunk: @unchecked Sendable {
     init(capacity: Int) {
         precondition(capacity > 0, "a chunk has room for a page")
         self.capacity = capacity
-        // The chunk is not page-aligned on purpose. For an aligned allocation glibc looks for a larger block, so it
-        // could not reuse a freed chunk for the next one.
+        // This memory is deliberately not page-aligned. For an aligned allocation glibc looks for a larger block than
+        // requested, so it could not reuse the block of a freed `PageChunk` for the next one.
         // SAFETY: `deinit` frees the memory.
         base = .allocate(byteCount: capacity, alignment: 16)
     }

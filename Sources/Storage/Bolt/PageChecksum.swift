@@ -8,7 +8,7 @@ enum PageChecksum: Equatable {
     case whole
     case broken(expected: UInt64, found: UInt64)
 
-    /// The combined size of the mark and the checksum, in bytes.
+    /// The size in bytes of a page's trailer: a magic number and the checksum.
     static let byteCount = 16
     /// `martlet1` in ASCII, read as a little-endian number.
     static let mark: UInt64 = 0x3174_656C_7472_616D
@@ -44,7 +44,8 @@ extension PageWriter {
 extension DatabaseVersion {
     /// Verifies the checksum of page `id`. `bytes` is the whole page, including its overflow pages.
     /// - Returns: whether the page has a checksum.
-    /// - Throws: `.corrupted` if the checksum does not match, or is missing although the version promises one.
+    /// - Throws: `.corrupted` if the checksum does not match, or is missing although the meta page says that all pages
+    ///   have one.
     /// - Complexity: O(bytes).
     @discardableResult @inline(never)
     func verify(_ id: UInt64, _ bytes: PageBytes) throws(BoltError) -> Bool {

@@ -14,7 +14,7 @@ struct Reachability {
     /// Whether the walk explicitly requests all children of a branch from the disk. A page fault triggers a large
     /// read-ahead, which is wasted if those pages are evicted again before the walk reaches them.
     var requestsPages: Bool = false
-    /// The mean length in pages of the children that were requested last.
+    /// The mean length, in pages, of the child nodes that were last prefetched from the disk.
     private var childPages: UInt64 = 1
 
     /// - Parameter known: the pages of another version of the same file, or none.

@@ -78,8 +78,8 @@ struct ReaderList {
             // Later readers pin no more than this one.
             guard free.pendingCount(after: reader.transactionID) > limit else { break }
             reader.isExpired.store(true, ordering: .releasing)
-            // A backup that reads a reused page must also see `isExpired`, so the fence orders all later writes after
-            // this store.
+            // A backup that reads a reused page must also see `isExpired`. The fence makes the flag visible before any
+            // later write to a page.
             atomicMemoryFence(ordering: .releasing)
         }
         readers.removeAll { $0.copiesOnly && $0.isExpired.load(ordering: .relaxed) }

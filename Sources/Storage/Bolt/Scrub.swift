@@ -3,12 +3,12 @@ internal import Platform
 /// Verifies the checksums of the pages in use as they are on the disk, bypassing the page cache where possible. Call
 /// `step` repeatedly between commits until it reports the end of the pass.
 ///
-/// Each step reads the newest version, so none stays pinned. The position is therefore a key and not a page. Buckets
-/// inside top-level buckets are not entered.
+/// Each step reads the newest version of the database, so that old pages can be reused. Pages move between versions, so
+/// the position is stored as a key. Buckets inside top-level buckets are not entered.
 package struct Scrub: Sendable {
     /// The top-level bucket that is being read; empty for the root bucket, which comes first.
     private var bucket: [UInt8] = []
-    /// The next step begins at the leaf of this key.
+    /// The next call of `step` begins at the leaf that covers this key.
     private var key: [UInt8] = []
 
     package init() {}

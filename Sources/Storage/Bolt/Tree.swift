@@ -1,9 +1,9 @@
-/// A bucket's B+tree inside a write transaction. A change converts the pages from the root to the leaf into nodes; the
-/// commit writes the nodes as new pages.
+/// A bucket's B+tree inside a write transaction. A change converts the pages from the root to the leaf into mutable
+/// in-memory copies, called nodes. The commit writes the nodes as new pages.
 ///
 /// Invariants: nothing below a `.page` has changed; a node's old page is freed when the node is created; all leaves
-/// have the same depth; the separators of a branch ascend, and only the first may be above keys of its child, until the
-/// branch is written.
+/// have the same depth; the separator keys of a branch ascend. Until a branch is written, its first separator may be
+/// above keys of its child; no other may.
 final class Tree {
     let pages: WritePages
     var root: Child
@@ -27,7 +27,7 @@ final class Tree {
     var isChanged: Bool {
         switch root {
         case .page(let id): id != originalRoot
-        // Converting a page into a node frees the page, so such a leaf needs a new page even if it is unchanged.
+        // A root page that was loaded into memory has been freed, so its leaf needs a new page even if it is unchanged.
         case .leaf(let leaf): leaf.isChanged || originalRoot != nil
         case .branch: true
         }
@@ -51,7 +51,7 @@ final class Tree {
                 let (index, found) = leaf.lowerBound(key)
                 return found ? try body(leaf.value(index), leaf.items[index].isBucket) : nil
             case .page(let id):
-                // A subtree whose root is still a page has no in-memory nodes, so search it like a committed tree.
+                // Nothing below an unchanged page has been changed, so search this subtree like a committed tree.
                 guard let (page, element) = try pages.base.find(key, from: try pages.page(id)) else { return nil }
                 return try body(page.value(element), element.isBucket)
             }
@@ -60,7 +60,8 @@ final class Tree {
 
     // MARK: Nodes
 
-    /// Converts `child` into a node and frees its page.
+    /// Returns a mutable in-memory copy of `child` and frees its page. A child that is already in memory is returned as
+    /// it is.
     /// - Throws: `.corrupted` if the page's checksum is wrong: damage must not be rewritten under a valid checksum.
     func node(_ child: Child) throws(BoltError) -> Child {
         guard case .page(let id) = child else { return child }
@@ -71,12 +72,14 @@ final class Tree {
         return node
     }
 
-    /// Returns the leaf that covers `key`, converts it and its ancestors into nodes, and sets `path` to lead to it.
+    /// Returns the leaf that covers `key`, and sets `path` to lead to it. The leaf and its ancestors become mutable
+    /// in-memory copies.
     func descend(to key: PageBytes) throws(BoltError) -> Leaf {
         try descend { $0.index(for: key) }
     }
 
-    /// Returns the tree's last leaf, converts it and its ancestors into nodes, and sets `path` to lead to it.
+    /// Returns the tree's last leaf, and sets `path` to lead to it. The leaf and its ancestors become mutable in-memory
+    /// copies.
     func descendRight() throws(BoltError) -> Leaf {
         try descend { $0.count - 1 }
     }

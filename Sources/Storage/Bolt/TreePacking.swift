@@ -1,10 +1,11 @@
 // These functions decide which items of a node share a page.
 extension Tree {
-    /// The most pages, overflow pages included, that several items share. Each change of one of them rewrites all.
+    /// The maximum length, in pages, of a leaf or branch that holds more than one item. Changing any one item rewrites
+    /// all of these pages.
     static let maxSharedPages: Int = 12
 
-    /// Returns the index of the first item from `start` on that does not go into a page that already holds `size` bytes.
-    /// An empty page gets at least one item.
+    /// Decides how many items from `start` on go into a page that already holds `size` bytes. Returns the index of the
+    /// first item that is left out. An empty page gets at least one item.
     ///
     /// A page that would stay less than seven eighths full grows by overflow pages and takes further items. Otherwise
     /// rows of just over half a page, a common size under Kubernetes, would need twice their bytes.
@@ -24,8 +25,9 @@ extension Tree {
         return count
     }
 
-    /// Returns the index at which the next page of a split node ends. The tree's last node fills each page completely.
-    /// Any other node spreads its remaining `rest` bytes evenly over its pages, unless they need overflow pages.
+    /// Splits a node's items over pages: returns the index at which the page that begins with item `start` ends. The
+    /// tree's rightmost node (`isLast`) fills each page completely. Any other node spreads its remaining `rest` bytes
+    /// evenly over its pages, unless its items need overflow pages.
     @inline(__always)
     func cut(from start: Int, count: Int, rest: Int, isLast: Bool, _ itemSize: (Int) -> Int) -> Int {
         let capacity = pages.usablePageBytes - Layout.pageHeader
@@ -43,7 +45,8 @@ extension Tree {
         return end
     }
 
-    /// Returns the number of pages into which a node with items of these sizes is written, if it is not the last one.
+    /// Returns the number of pages needed for a node with items of these sizes. It assumes that the node is not the
+    /// tree's rightmost, whose pages are packed more tightly.
     func pagesNeeded(forItems sizes: [Int]) -> Int {
         var needed = 0
         var start = 0

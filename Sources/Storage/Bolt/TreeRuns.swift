@@ -72,7 +72,8 @@ func checkValue(_ count: Int) throws(BoltError) {
 }
 
 extension Tree {
-    /// Puts the items of a run. Items above the tree's last key bypass the nodes and go directly into pages.
+    /// Puts a sorted batch of items. Items above the tree's last key are written directly into pages, without in-memory
+    /// nodes.
     func put(_ run: RunView) throws(BoltError) {
         var index = 0
         while index < run.items.count {
@@ -86,8 +87,8 @@ extension Tree {
         }
     }
 
-    /// Puts the run's items from `first` on into `leaf` for as long as they belong there. Returns the index of the
-    /// first item that was not put.
+    /// Puts the items of a sorted batch into `leaf`, from index `first` on, for as long as they belong in that leaf.
+    /// Returns the index of the first item that was not put.
     private func put(
         _ run: RunView, from first: Int, into leaf: Leaf, below bound: PageBytes?
     ) throws(BoltError) -> Int {
@@ -106,7 +107,7 @@ extension Tree {
         return key.compare(bound) < 0
     }
 
-    /// Removes the keys of a run, and returns how many of them existed.
+    /// Removes a sorted batch of keys, and returns how many of them existed.
     func delete(_ run: RunView) throws(BoltError) -> Int {
         var removed = 0
         var index = 0
@@ -127,8 +128,8 @@ extension Tree {
         return removed
     }
 
-    /// Appends items that are all above the tree's last key: full pages are allocated at once, without nodes, and the
-    /// items that do not fill a page become the last leaf.
+    /// Appends items that are all above the tree's last key. Items that fill whole pages get their pages at once,
+    /// without in-memory nodes. The remaining items become the last leaf.
     private func append(_ run: RunView, from first: Int) throws(BoltError) {
         let leaf = try descendRight()
         assert(

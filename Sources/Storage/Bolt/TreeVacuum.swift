@@ -1,18 +1,20 @@
-/// The part of a vacuum pass that one commit does: the limits on its work, and its progress. See `Vacuum`.
+/// The limits and the progress of one commit's work on shrinking the file. A walk over all trees that moves pages away
+/// from the file's end is spread over many such steps; see `Vacuum`.
 struct VacuumStep {
     /// The first page id that is too close to the end of the file. Pages from this id on are moved to lower free pages.
     let cutoff: UInt64
     private let byteLimit: Int
     private let visitLimit: Int
-    /// The number of pages that this step has visited.
+    /// The number of pages that this commit has visited in search of pages to move.
     var visits = 0
-    /// The bytes of the pages that this step has moved or joined.
+    /// The bytes of the pages that this commit has moved, or has written by merging sparse leaves.
     var bytes = 0
-    /// The number of pages that this step has moved or joined.
+    /// The number of pages that this commit has moved, or has written by merging sparse leaves.
     var pagesMoved = 0
-    /// The number of pages that this step has left beyond the cutoff, because the free runs before it are too short.
+    /// The number of pages that this commit could not move below `cutoff`, because the free gaps there are too short.
     var pagesBlocked: Int = 0
-    /// The key at which the walk of a tree resumes. The walk pauses at a limit, and after a leaf with nested buckets.
+    /// The key at which the search for pages to move resumes in the current tree. The search pauses at the commit's
+    /// work limit, and after a leaf with nested buckets.
     var resumeKey: [UInt8]?
     /// The names of the nested buckets in the last visited leaf that are not inline, and so need a walk of their own.
     var buckets: [[UInt8]] = []
@@ -25,17 +27,19 @@ struct VacuumStep {
         self.visitLimit = visitLimit
     }
 
-    /// Whether this step has reached its limit on moved bytes or on visited pages.
+    /// Whether this commit has moved as many bytes, or visited as many pages, as it may.
     var isAtLimit: Bool { bytes >= byteLimit || visits >= visitLimit }
-    /// Whether the walk must pause before the next leaf, because it is at a limit or has nested buckets to visit first.
+    /// Whether the search for pages to move must pause before the next leaf: it has reached the commit's work limit, or
+    /// has nested buckets to visit first.
     fileprivate var pauses: Bool { isAtLimit || !buckets.isEmpty }
 }
 
 extension Tree {
-    /// The most leaves that are joined into one node.
+    /// The most sparse leaves that are merged into one at a time.
     private static let joinedLeaves = 8
 
-    /// Continues a vacuum pass in this tree at the leaf that covers `start`, and visits at least one leaf.
+    /// Moves this tree's pages away from the end of the file and merges its sparse leaves, within the limits of `step`.
+    /// It begins at the leaf that covers `start`, and visits at least one leaf.
     /// - Returns: the key at which to resume, or nil at the end of the tree.
     func vacuum(from start: [UInt8], _ step: inout VacuumStep) throws(BoltError) -> [UInt8]? {
         step.resumeKey = nil
@@ -64,7 +68,8 @@ extension Tree {
                 return id >= step.cutoff ? try moved(page, &step) : child
             }
             var branch = try vacuumBranch(BranchView(page), from: start, &step, depth: depth)
-            // Converting the branch into a node moves it, because the commit writes nodes to the lowest free pages.
+            // Loading the branch into memory is enough to move it: the commit writes in-memory nodes to the lowest free
+            // pages.
             if id >= step.cutoff, branch.node == nil, pages.space.free.hasPage(below: id) {
                 step.bytes += pages.pageSize
                 step.pagesMoved += 1
@@ -109,8 +114,8 @@ extension Tree {
     private func moved(_ page: Page, _ step: inout VacuumStep) throws(BoltError) -> Child {
         let count = page.overflow + 1
         guard pages.space.free.hasPage(below: page.id) else { return .page(page.id) }
-        // Verify first, so that damage never gets a valid checksum. A page that has no checksum is rewritten through a
-        // node, which gives it one.
+        // Verify the page before copying it, so that damaged bytes never get a valid checksum. A page without a
+        // checksum is loaded into memory instead, and gets one when the commit writes it.
         guard try pages.base.verify(page.id, page.bytes) else { return try node(.page(page.id)) }
         guard let (id, writer) = pages.allocate(count, below: page.id) else {
             step.pagesBlocked += count
@@ -142,7 +147,7 @@ extension Tree {
             bytes += size
         }
         let count = leaves.count
-        // The bytes rule out most joins without a look at the items.
+        // The total size alone rules out most merges of leaves, without a look at their items.
         guard count > 1, bytes * 4 <= used * pages.usablePageBytes * 3 else { return }
         var sizes: [Int] = []
         for leaf in leaves {
@@ -151,7 +156,8 @@ extension Tree {
                 sizes.append(Layout.element + item.key.count + item.value.count)
             }
         }
-        // An estimate would not do: a join that saves nothing is repeated by every pass, and causes the next one.
+        // Count the merged leaf's pages exactly. With an estimate, a merge might save nothing and still free pages.
+        // That would trigger another attempt to shrink the file, which would repeat the merge.
         let needed = max(1, pagesNeeded(forItems: sizes))
         guard needed * 4 <= used * 3 else { return }
         let branch = try branch.makeNode(in: self)
@@ -177,7 +183,7 @@ extension Tree {
             let page = try pages.page(id)
             guard page.isLeaf, page.overflow < Tree.maxSharedPages else { return nil }
             guard page.count > 0 else { return (LeafView(page), Layout.pageHeader) }
-            // Keys and values are contiguous, so they end with those of the last element.
+            // Keys and values are stored contiguously, so the leaf's data ends with the last element's value.
             let last = try page.leafElement(page.count - 1)
             return (LeafView(page), last.keyStart + last.keyCount + last.valueCount)
         }

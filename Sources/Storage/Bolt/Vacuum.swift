@@ -5,47 +5,49 @@
 /// have left half empty. Pages have no parent pointers, so the walk always descends from the root. After the pass, the
 /// pages beyond the cutoff are free, except for those written in the meantime, and later commits truncate the file.
 ///
-/// A pass begins when the file is much longer than the pages in use, or the leaves are much emptier, and pages were
-/// freed since the last pass. The work is therefore proportional to the freed pages, and terminates. The `headroom`,
-/// which the file's owner expects to fill again, counts as in use.
+/// A pass begins when enough has been freed since the last pass: the file is much longer than the pages in use, or
+/// deletes have left much unused space in leaves. The work is therefore proportional to the freed pages, and
+/// terminates. The `headroom`, which the file's owner expects to fill again, counts as in use.
 ///
-/// A leaf of several pages cannot move into shorter gaps. If many stay beyond the cutoff for that reason, two further
-/// passes follow: one that clears a stretch before the cutoff, and one that moves those leaves there.
+/// A leaf of several pages cannot move into a shorter gap. If many such leaves stay beyond the cutoff, two further
+/// passes follow. The first frees a contiguous area before the cutoff, and the second moves the leaves into it.
 struct Vacuum: Sendable {
     private enum Pass {
         case ordinary
-        /// This pass has a cutoff that is lower by this number of pages.
+        /// A pass that makes room for large leaves that fit no gap: it also vacates this many pages before the usual
+        /// `cutoff`.
         case clearing(pages: Int)
         case afterClearing
     }
 
-    /// The kind of the running pass, or else of the next one.
+    /// The kind of the running pass over the trees, or of the next pass if none is running.
     private var pass: Pass = .ordinary
-    /// The number of pages that the running pass has had to leave beyond its cutoff.
+    /// The number of pages that the running pass over the trees could not move below `cutoff`.
     private var blockedPages: Int = 0
     /// The position at which the vacuum pass resumes, or nil if no pass is running. It is either a key, or the name of
     /// a bucket followed by the position inside that bucket.
     private(set) var position: [[UInt8]]?
-    /// The first page id that the current pass vacates. Pages from this id on are moved to lower free pages.
+    /// The first page id of the area at the file's end that is being vacated. Pages from this id on are moved to lower
+    /// free pages.
     private(set) var cutoff: UInt64 = 0
-    /// The number of pages freed since the last vacuum pass began, not counting those that the pass freed by moving
-    /// them.
+    /// The number of pages freed since the last attempt to shrink the file began. The old locations of the pages that
+    /// this attempt has moved do not count.
     private var releasedPages = 0
     /// The bytes that deletes have left unused inside leaves since the last vacuum pass began.
     private var looseBytes = 0
-    /// The number of free pages to keep in the file. Lowering it counts as freeing the difference, which can start a
-    /// pass.
+    /// The number of free pages to keep in the file. Lowering it counts as freeing the difference, which can make the
+    /// file shrink.
     var headroom: Int = 0 {
         didSet { releasedPages += max(0, oldValue - headroom) }
     }
-    /// The number of commits until all pages that the last pass freed can be truncated.
+    /// The number of commits to wait, after pages were moved away from the file's end, until that end can be truncated.
     private var commitsToSettle = 0
     /// Whether a vacuum pass has ended but the pages that it vacated are not free yet.
     var isSettling: Bool { commitsToSettle > 0 }
     /// Whether a truncation has failed. The file is then not truncated again until it is reopened.
     var isCutRefused = false
 
-    /// The number of free pages that a pass leaves for the next commits, so that they need not extend the file at once.
+    /// The number of free pages that shrinking leaves in the file, so that the next commits need not extend it at once.
     private static let slack = 16
     /// The most bytes that one commit truncates from a small file. The limit exists because a file system frees blocks
     /// one extent at a time.
@@ -85,7 +87,7 @@ struct Vacuum: Sendable {
     /// Begins a vacuum pass, unless one is already running.
     mutating func begin(pagesInUse: Int) {
         guard position == nil else { return }
-        // The stretch that a pass has cleared is free only when that pass has settled.
+        // The previous pass over the trees has vacated an area for large leaves. Wait until its pages can be reused.
         if case .afterClearing = pass, isSettling { return }
         precondition(pagesInUse >= Layout.firstPage, "the meta pages are always in use")
         position = []
@@ -96,7 +98,8 @@ struct Vacuum: Sendable {
         looseBytes = 0
     }
 
-    /// Records the progress that one commit has made in the vacuum pass.
+    /// Records the progress that one commit has made in the pass over the trees that moves pages away from the file's
+    /// end.
     /// - Parameters:
     ///   - position: where the pass resumes, or nil if it has ended.
     ///   - moved: the number of pages that the commit moved. Their old locations are freed although no data was
@@ -109,7 +112,8 @@ struct Vacuum: Sendable {
         releasedPages -= moved
         blockedPages += blocked
         guard position == nil else { return }
-        // The pages that the last step freed are released one commit later, and truncated by the commit after that.
+        // Wait a few commits: the pages that were just vacated become reusable one commit later, and the commit after
+        // that truncates the file.
         commitsToSettle = 4
         switch pass {
         case .ordinary where blockedPages > Vacuum.slack + Int(cutoff) / 16: pass = .clearing(pages: blockedPages)

@@ -106,8 +106,8 @@ public final class WritableBucket {
         }
     }
 
-    /// Puts all items of a run. Items above the bucket's last key are written directly into pages, which makes appends
-    /// fast.
+    /// Puts a sorted batch of items. Items above the bucket's last key are written directly into pages, which makes
+    /// appends fast.
     /// - Throws: `.unsorted`, before anything is changed, or the errors of `put`.
     public func putSorted(_ run: SortedRun) throws(BoltError) {
         try check()
@@ -119,7 +119,7 @@ public final class WritableBucket {
         }
     }
 
-    /// Removes the keys of a run, ignoring its values, and returns how many of them existed.
+    /// Removes a sorted batch of keys, and returns how many of them existed. The batch's values are ignored.
     /// - Throws: `.unsorted`, before anything is changed; `.incompatibleValue` if a key names a bucket.
     @discardableResult
     public func deleteSorted(_ keys: SortedRun) throws(BoltError) -> Int {
@@ -199,8 +199,8 @@ public final class WritableBucket {
     public func deleteBucket(_ name: [UInt8]) throws(BoltError) {
         guard let child = try bucket(name) else { throw .bucketNotFound }
         try change { () throws(BoltError) in
-            // Remove the name before freeing the pages: the removal verifies the page that the child's root id was read
-            // from.
+            // Remove the bucket's name from its parent before freeing the bucket's pages. The removal verifies the
+            // checksum of the page that holds the bucket's root id.
             let isRemoved = try withBytes(name) { (name) throws(BoltError) in try tree.delete(name, isBucket: true) }
             guard isRemoved else {
                 throw pages.source.corrupted(header.root, "the name of a bucket found a moment ago is gone")
@@ -233,7 +233,8 @@ public final class WritableBucket {
 
     // MARK: Commit
 
-    /// Continues a vacuum pass at `position` (see `Vacuum.position`) in this bucket and its nested buckets.
+    /// Moves the pages of this bucket and its nested buckets away from the end of the file, within the limits of
+    /// `step`. It resumes at `position`; see `Vacuum.position`.
     /// - Returns: the position at which to resume; nil at the end.
     func vacuum(from position: ArraySlice<[UInt8]>, _ step: inout VacuumStep, depth: Int = 0) throws(BoltError)
         -> [[UInt8]]?
@@ -295,7 +296,8 @@ public final class WritableBucket {
         let chunk = PageChunk(capacity: leaf.size)
         let writer = chunk.writer(at: 0, count: leaf.size)
         let end = leaf.write(0..<leaf.count, to: writer, id: 0, pageSize: pages.pageSize)
-        // The memory is not zeroed, so a gap would store bytes of an earlier use.
+        // The leaf must fill the buffer exactly. The buffer is not zeroed, so a gap would put stale memory into the
+        // file.
         precondition(end == leaf.size, "an inline page ends with its last value")
         return header.encoded + chunk.bytes(at: 0, count: leaf.size).array
     }

@@ -1,12 +1,12 @@
 /// Manages the pages of one write transaction: allocates them, lays them out in memory, and frees them. It writes
 /// nothing to the file; the commit gets the finished pages from `forEachStretch`.
 ///
-/// The leaves of an appended run are laid out lazily, when they are read or written. A commit passes all of them
-/// through one chunk, which stays in the CPU cache. Allocating new memory for all of them would cost more than copying
-/// them.
+/// When a sorted batch is appended to a bucket, its leaves are laid out only when they are read or written. The commit
+/// builds them all in one reused buffer, which stays in the CPU cache. New memory for each leaf would cost more than
+/// the copying.
 ///
-/// Invariants: a page laid out here has exactly one live slot; pages of committed versions are only listed in `freed`,
-/// and never laid out again by the same transaction.
+/// Invariants: a page laid out here has exactly one live element in `slots`; pages of committed versions are only
+/// listed in `freed`, and never laid out again by the same transaction.
 final class WritePages {
     let base: DatabaseVersion
     let source: PageSource
@@ -64,7 +64,7 @@ final class WritePages {
         pageCount - UInt64(space.free.freeCount + space.free.pendingCount + freedCount)
     }
 
-    /// Whether a vacuum pass should begin once `reclaimable` more pages are free.
+    /// Whether the file should be shrunk by moving pages, assuming that `reclaimable` more pages become free.
     func isVacuumDue(reclaimable: Int) -> Bool {
         space.vacuum.isDue(
             pagesInUse: Int(pagesInUse), pageCount: pageCount, pageSize: pageSize, reclaimable: reclaimable)
@@ -111,15 +111,15 @@ final class WritePages {
         space.free.allocate(count, below: limit).map { layOut($0, count) }
     }
 
-    /// Retains a run until the transaction ends, so that its leaves can be laid out later.
-    /// - Returns: the number that identifies the run in ``allocate(_:run:items:)``.
+    /// Retains a sorted batch of items until the transaction ends, so that its leaf pages can be built later.
+    /// - Returns: the number that identifies the batch in ``allocate(_:run:items:)``.
     func keep(_ run: SortedRun) -> Int {
         runs.append(run)
         return runs.count - 1
     }
 
-    /// Allocates `count` consecutive pages for a leaf that will hold `items` of a retained run. The leaf is laid out
-    /// later.
+    /// Allocates `count` consecutive pages for a leaf whose bytes are built later. The leaf will hold `items` of the
+    /// sorted batch for which `keep` returned the number `run`.
     func allocate(_ count: Int, run: Int, items: Range<Int>) throws(BoltError) -> UInt64 {
         let page: UInt64 = try takePages(count)
         add(Slot(page: page, pages: count, content: .items(items, run: run)))
@@ -176,7 +176,7 @@ final class WritePages {
     }
 
     /// Frees a page and its overflow pages. A page that this transaction allocated can be reused at once, whereas a
-    /// committed page becomes pending.
+    /// committed page must wait until no reader and no meta page refers to it.
     func free(_ page: UInt64, count: Int) {
         precondition(page >= Layout.firstPage && page + UInt64(count) <= pageCount, "the page is not in this version")
         let run = PageRun(start: page, count: count)
@@ -191,8 +191,9 @@ final class WritePages {
         }
     }
 
-    /// Lowers the high-water mark to drop the free pages at the end of the file, but keeps the vacuum's headroom of
-    /// free pages. Does nothing and returns false if fewer than `minimum` pages could be dropped.
+    /// Lowers the high-water mark to drop the free pages at the end of the file, but leaves at least
+    /// `space.vacuum.headroom` pages free. Does nothing and returns false if fewer than `minimum` pages could be
+    /// dropped.
     func cutFreeTail(minimum: Int) -> Bool {
         let tail = min(space.free.freeTail(of: pageCount), space.free.freeCount - space.vacuum.headroom)
         guard tail >= max(1, minimum) else { return false }
@@ -237,7 +238,8 @@ final class WritePages {
         }
     }
 
-    /// Whether `slot` belongs to the stretch of `length` bytes that begins with `first`.
+    /// Whether the pages of `slot` can be written in the same call as the `length` bytes of pages that begin with
+    /// `first`.
     private func continues(_ slot: Slot, _ first: Slot, after length: Int) -> Bool {
         guard slot.page == first.page + UInt64(length / pageSize) else { return false }
         return switch (first.content, slot.content) {

@@ -13,8 +13,8 @@ public final class WriteTransaction {
     /// A large commit syncs after this many bytes, because one large sync would delay the syncs of other files, such as
     /// the WAL.
     private static let syncStep = 1 << 20
-    /// The approximate limit on the pieces in which a commit is synced. Commits grow when the disk falls behind. The
-    /// pieces must then grow beyond `syncStep`, or slow syncs would limit the throughput.
+    /// Roughly the most syncs that one commit makes while it writes its pages. Commits grow when the disk falls behind,
+    /// and a slow sync after every `syncStep` bytes would then limit the throughput.
     private static let maxSyncPieces: Int = 8
 
     private let database: Database
@@ -89,8 +89,8 @@ public final class WriteTransaction {
 
     // MARK: End
 
-    /// Sets the free space, in bytes, that vacuuming leaves in the file in addition to the pages in use. It applies to
-    /// this commit and all later ones.
+    /// Sets the free space, in bytes, that the file keeps when it shrinks. It applies to this commit and all later
+    /// ones.
     package func setHeadroom(_ bytes: Int) { pages.space.vacuum.headroom = bytes / pages.pageSize }
 
     /// Discards all changes. Does nothing after the transaction has ended.
@@ -105,8 +105,8 @@ public final class WriteTransaction {
         database.endWrite(committed: space, fileSize: fileSize, chunks: pages.end(), failure: failure)
     }
 
-    /// Makes the changes durable and then visible: new pages, sync, meta page, sync. A transaction without changes
-    /// writes nothing and creates no version, unless there are pages to move.
+    /// Makes the changes durable and then visible. It writes the new pages, syncs, writes the meta page and syncs
+    /// again. A transaction without changes writes nothing and creates no version, unless there are pages to move.
     ///
     /// If this throws, the changes are discarded. After an error in or after the first sync, the content of the disk is
     /// unknown, and no write transaction can begin until the file is opened again. A write that fails because the disk
@@ -131,8 +131,8 @@ public final class WriteTransaction {
             isUnknown = true
             try sync()
             do throws(BoltError) { try write(meta, &statistics) } catch {
-                // A copy-on-write file system needs free space even to overwrite the meta page. Without it, the whole
-                // sector is refused, so the old meta page is known to be intact.
+                // A copy-on-write file system needs free space even to overwrite the meta page. On a full disk it
+                // refuses the whole sector, so the old meta page is known to be intact.
                 if case .disk(let cause) = error, cause.reason == .noSpace { isUnknown = false }
                 throw error
             }
@@ -151,9 +151,9 @@ public final class WriteTransaction {
         }
     }
 
-    /// Runs this commit's step of a vacuum pass, if a pass is running or due.
+    /// Moves some pages from the end of the file into free pages, if shrinking the file is in progress or due.
     private func vacuum(_ statistics: inout CommitStatistics) throws(BoltError) {
-        // Do not vacuum a damaged file: the pass would reach the damaged page and make this commit fail.
+        // Do not shrink a damaged file: the search for pages to move would reach the damaged page and fail this commit.
         guard database.options.vacuumBytes > 0, database.damage == nil else { return }
         if pages.isVacuumDue(reclaimable: 0) { pages.space.vacuum.begin(pagesInUse: Int(pages.pagesInUse)) }
         guard let position = pages.space.vacuum.position else { return }
@@ -188,8 +188,8 @@ public final class WriteTransaction {
         return meta
     }
 
-    /// Whether a commit without changes should still write a new version. Doing so frees the pages that the last commit
-    /// left pending, and lets the file be truncated once neither meta page refers to a longer version.
+    /// Whether a commit without changes should still write a new version. A new version makes the pages that the last
+    /// commit freed reusable. It also replaces the older meta page, which may be all that prevents a truncation.
     private var isWorthAVersion: Bool {
         let vacuum = pages.space.vacuum
         if reclaimable.canCut { return true }

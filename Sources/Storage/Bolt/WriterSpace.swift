@@ -21,7 +21,7 @@ struct WriterSpace: Sendable {
         vacuum.released(free.release(through: transactionID))
     }
 
-    /// Whether the next commits have pages to move, or free pages to wait for.
+    /// Whether shrinking the file needs further commits, either to move pages or to make vacated pages reusable.
     func hasVacuumWork(pageCount: UInt64, pageSize: Int, oldestReader: UInt64) -> Bool {
         let inUse = Int(pageCount) - free.freeCount - free.pendingCount
         let reclaimable = free.pendingCount - free.pendingCount(after: oldestReader)
@@ -30,13 +30,15 @@ struct WriterSpace: Sendable {
 
     /// The size of a standard `PageChunk` in bytes. A larger page gets a chunk of its own.
     static let chunkSize = 1 << 20
-    /// The most chunks that are kept between transactions, for reuse as buffers for changed, moved and written pages.
+    /// The most `PageChunk` buffers that are kept between transactions, to be reused for the pages that a commit
+    /// writes.
     static let maxChunks = 8
 }
 
 /// The space that the next commits can reclaim even if they change no data.
 struct ReclaimableSpace {
-    /// The number of pending pages that no reader pins, and that the next commits can therefore reuse.
+    /// The number of freed pages that are not reusable yet, but will be in the next commits because no reader needs
+    /// them.
     var pages: Int
     /// Whether the file can be truncated once the older meta page is replaced.
     var canCut: Bool

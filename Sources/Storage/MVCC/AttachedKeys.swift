@@ -20,7 +20,8 @@ package struct AttachedKeys: Sendable {
         fileprivate var chunk: ArraySlice<Entry>
         fileprivate var following: ArraySlice<[Entry]>
 
-        /// An estimate of the number of remaining keys, accurate to within a small factor plus one chunk.
+        /// An estimate of the number of keys left to iterate. It is accurate to within a small factor, plus the length
+        /// of one of the arrays (chunks) that store the keys.
         package var estimatedCount: Int { chunk.count + following.count * (following.first?.count ?? 0) }
 
         package mutating func next() -> [UInt8]? {
@@ -43,8 +44,8 @@ package struct AttachedKeys: Sendable {
         return chunks[chunk][slot].key
     }
 
-    /// Returns a snapshot of a lease's keys in O(log n). While the snapshot exists, the next change has to copy the
-    /// list of chunks.
+    /// Returns the keys that a lease has now, in O(log n); later changes do not affect the result. While the result
+    /// exists, the next change has to copy the outer array `chunks`.
     package func keys(of lease: LeaseID) -> Keys {
         guard let (chunk, slot) = seek([], of: lease) else { return Keys(lease: lease, chunk: [], following: []) }
         let end: Int = max(chunk + 1, partitionPoint(of: chunks) { $0[0].lease <= lease })
@@ -76,8 +77,8 @@ package struct AttachedKeys: Sendable {
         mergeIfSparse(chunk - 1)
     }
 
-    /// Merges a chunk with its successor if both are sparse, so that a few long-lived keys do not hold on to the memory
-    /// of many.
+    /// Merges `chunks[chunk]` with the next array of keys if both are sparse. Otherwise a few long-lived keys would
+    /// hold on to the memory of many.
     private mutating func mergeIfSparse(_ chunk: Int) {
         guard chunk >= 0, chunk + 1 < chunks.count, chunks[chunk].count + chunks[chunk + 1].count <= chunkCapacity / 2
         else { return }

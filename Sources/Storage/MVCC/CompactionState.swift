@@ -5,8 +5,8 @@ struct CompactionTask: Sendable {
     enum Phase: Sendable {
         /// The compaction is removing revisions from the index. `from` is the next key to visit.
         case index(from: [UInt8])
-        /// The compaction is hashing the rows, and removes dropped rows once they are hashed. `from` is the next row to
-        /// read.
+        /// The compaction is hashing the rows. A row that it has dropped from the index is removed once it is hashed.
+        /// `from` is the next row to read.
         case hash(from: Revision)
         /// The compaction is removing the rows of the revisions that it dropped from the index.
         case rows
@@ -30,8 +30,8 @@ struct CompactionTask: Sendable {
     }
 }
 
-/// The running compaction and the waiting one. A newer compaction replaces the waiting one, because it removes a
-/// superset of its rows.
+/// Tracks the running compaction and at most one that waits for it. A newer compaction replaces the waiting one,
+/// because the newer one removes all the same rows and more.
 struct CompactionState: Sendable {
     /// Maximum number of compaction hashes that are kept.
     static let hashLimit = 10
@@ -42,8 +42,9 @@ struct CompactionState: Sendable {
     private(set) var hashes: [KeyValueHash] = []
     /// The revision of the last finished compaction. It is meaningful only while another compaction runs.
     private var finished: Int64 = -1
-    /// The commits that write finished compactions to the file and may not be done yet. `before` is the revision of the
-    /// last compaction that finished before those of the commit. The list ascends and has at most two entries.
+    /// The backend commits, possibly still unfinished, that write the last removals of a compaction. Until commit
+    /// number `commit` is done, the newest compaction that is complete in the file is at revision `before`. The list
+    /// ascends and has at most two entries.
     private var unwritten: [(commit: Int, before: Int64)] = []
 
     mutating func start(_ task: CompactionTask) {

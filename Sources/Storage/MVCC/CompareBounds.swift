@@ -1,12 +1,13 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// The bounds that the compares of one target set for every key in their ranges.
+/// Checks a stored value against many `Txn` compares at once. All of them have the same target, such as `version`, and
+/// each sets a bound for every key in its range.
 ///
 /// The operands are numbered in ascending order, so that each stored value is looked up once: its position is 2n + 1 if
 /// it equals operand n, and 2n if it is between operands n - 1 and n.
 struct CompareBounds: Sendable {
-    /// The targets that have bounds.
+    /// The compare targets for which a `CompareBounds` is kept: all except the unknown one.
     static let targets: [CompareCommand.Target] = [.version, .createRevision, .modRevision, .lease, .value]
     static let leaseIndex = 3
     static let valueIndex = 4
@@ -16,11 +17,13 @@ struct CompareBounds: Sendable {
     /// The distinct operands in ascending order: `numbers` for a numeric target, `values` for the target `value`.
     private var numbers: [Int64] = []
     private var values: [Range<Int>] = []
-    /// The lower bounds. A stored value violates one if its position is at or below the limit.
+    /// The compares that set a lower bound. A stored value violates one if its position among the sorted operands is at
+    /// or below the bound.
     private var floors = LimitHeap()
-    /// The upper bounds, stored negated. A stored value violates one if its position is at or above the limit.
+    /// The compares that set an upper bound, which is stored negated. A stored value violates one if its position among
+    /// the sorted operands is at or above the bound.
     private var ceilings = LimitHeap()
-    /// The not-equal compares, keyed by the one position that violates them.
+    /// The not-equal compares, keyed by their operand's position among the sorted operands.
     private var exclusions: [Int: [Int]] = [:]
 
     /// Numbers the operands of compares that all have the same target.
@@ -55,8 +58,8 @@ struct CompareBounds: Sendable {
         }
     }
 
-    /// Removes and returns the compares that a stored value violates. Some may be settled already, because an equality
-    /// has two bounds and so can be returned twice.
+    /// Removes and returns the compares that a stored value violates. An equality compare is stored as a lower and an
+    /// upper bound, so it may already have been returned by an earlier call.
     mutating func broken(by stored: Int64) -> [Int] { broken(at: place(of: stored)) }
 
     mutating func broken(by stored: ArraySlice<UInt8>, in request: [UInt8]) -> [Int] {
@@ -82,7 +85,8 @@ struct CompareBounds: Sendable {
         }
     }
 
-    /// Returns the position of a stored value among `count` operands, by binary search.
+    /// Returns the position of a stored value among `count` sorted operands, by binary search: 2n + 1 if it equals
+    /// operand n, and 2n if exactly n operands are below it.
     /// - Parameter order: compares the operand at an index with the stored value.
     private func place(among count: Int, _ order: (Int) -> Int) -> Int {
         var low = 0
@@ -133,7 +137,8 @@ private struct LimitHeap: Sendable {
 }
 
 extension CompareCommand {
-    /// The numeric operand; an operand for another target counts as zero.
+    /// The number that the compare tests against. It is zero if the request's operand does not match the compare's
+    /// target.
     var givenNumber: Int64 {
         switch (target, operand) {
         case (.version, .version(let value)), (.createRevision, .createRevision(let value)),
@@ -143,7 +148,8 @@ extension CompareCommand {
         }
     }
 
-    /// The offsets of the operand value; an operand for another target counts as empty.
+    /// The offsets in the request of the value that the compare tests against. The range is empty if the request's
+    /// operand is not a value.
     var givenValue: Range<Int> {
         if case .value(let range) = operand { range } else { 0..<0 }
     }

@@ -2,17 +2,17 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// Evaluates all compares of a transaction that cover key ranges in one walk over the index.
+/// Evaluates those compares of a transaction that cover key ranges. One walk over the key index serves all of them.
 ///
-/// Each key is visited once, independent of the number of compares: the limits set by all compares of one target are
-/// kept as bounds, and a compare is removed from them when a key violates it. The total is O(keys log compares +
-/// compares log compares), and the walk can be divided into slices.
+/// Each key is visited once, independent of the number of compares. The compares of each target are kept in a
+/// `CompareBounds`, which drops a compare when a key violates it. The total is
+/// O(keys log compares + compares log compares), and the walk can pause and resume.
 public struct CompareEvaluation: Sendable {
     private enum State {
         case waiting
         case active
         case failed
-        /// The walk has passed the end of the compare's range, and the compare held for every key in it.
+        /// Every key in the compare's range has been checked, and the compare held for all of them.
         case passed(isEmpty: Bool)
     }
 
@@ -21,7 +21,7 @@ public struct CompareEvaluation: Sendable {
         /// The compare's index among the transaction's compares.
         let number: Int
         var state = State.waiting
-        /// The value of `keysSeen` when the walk entered the compare's range.
+        /// The number of keys that had been seen (`keysSeen`) before the first key of this compare's range.
         var keysBefore = 0
         /// The index of the compare's target in `bounds`, or nil for an unknown target.
         let boundsIndex: Int?
@@ -46,12 +46,12 @@ public struct CompareEvaluation: Sendable {
     private var keysSeen = 0
     /// The next key to visit; nil to continue at the start of the next range.
     private var next: [UInt8]?
-    /// The bounds set by the active compares of each target, indexed like `CompareBounds.targets`.
+    /// The compares that apply to the key being checked, grouped by target in the order of `CompareBounds.targets`.
     private var bounds: [CompareBounds] = []
     /// Whether each compare holds, keyed by its index among the transaction's compares.
     private var outcomes: [Int: Bool] = [:]
 
-    /// Prepares the walk. Fails if the transaction has no compare of a key range.
+    /// Prepares to evaluate the transaction's compares of key ranges. Fails if it has none.
     /// - Parameter revision: the newest revision that the compares see.
     init?(_ txn: TxnCommand, in request: [UInt8], at revision: Revision) {
         self.request = request
@@ -73,7 +73,7 @@ public struct CompareEvaluation: Sendable {
         }
     }
 
-    /// Whether a compare of the transaction holds; nil for a compare of a single key. The walk must have finished.
+    /// Whether a compare of the transaction holds; nil for a compare of a single key. `step` must have returned true.
     /// - Parameter number: the index in the transaction's compares.
     func outcome(of number: Int) -> Bool? {
         precondition(!outcomes.isEmpty, "the result of a compare is used before the walk has finished")
@@ -82,8 +82,8 @@ public struct CompareEvaluation: Sendable {
 
     // MARK: The walk
 
-    /// Continues the walk.
-    /// - Returns: whether it has finished.
+    /// Checks further keys against the compares until `budget` is spent.
+    /// - Returns: whether all compares have their result.
     public mutating func step(in store: KeyValueStore, _ budget: inout ReadBudget) throws(StoreError) -> Bool {
         while activeCount > 0 || started < byStart.count {
             if budget.isSpent { return false }
@@ -107,7 +107,7 @@ public struct CompareEvaluation: Sendable {
         return true
     }
 
-    /// Checks the keys starting at `from`, until no compare is active or the budget is spent.
+    /// Checks the keys from `from` on, until `budget` is spent or no undecided compare covers the current key.
     /// - Returns: false when the index has no further keys.
     private mutating func walk(
         in store: KeyValueStore, from: [UInt8], _ budget: inout ReadBudget

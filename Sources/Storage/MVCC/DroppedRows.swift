@@ -4,7 +4,8 @@ internal import MartletBackend
 /// A queue of the rows whose revisions a compaction has dropped from the index. The rows are removed from the file
 /// oldest first, so that a crash cannot leave a put without the tombstone that deleted it.
 struct DroppedRows: Sendable {
-    /// The histories of frequently changed keys, which are too long to sort in the step that drops them.
+    /// The dropped revisions of frequently changed keys. These lists are too long to sort at once, so `sort(limit:)`
+    /// does it later.
     private var unsorted: [ArraySlice<RevisionHistory.Entry>] = []
     private var sorted: MinHeap<RevisionHistory.Entry> = MinHeap()
 

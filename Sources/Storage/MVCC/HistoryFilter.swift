@@ -1,10 +1,10 @@
 internal import Base
 
-/// A Bloom filter of the keys that have history. Any other key has exactly one row, so hashing the store can skip its
-/// look-up in the index, which would stall on cache misses.
+/// A Bloom filter of the keys that have an older revision or a tombstone. Any other key has exactly one row. Hashing
+/// the store can skip the index look-up for such a key, and so avoids its cache misses.
 struct HistoryFilter: Sendable {
     /// The most keys for which a filter is built. With more keys, or more than `byteLimit` bytes of them, building it
-    /// would take too long for one iteration.
+    /// would block the store's thread for too long.
     private static let keyLimit: Int = 50_000
     private static let byteLimit: Int = 8 << 20
 

@@ -1,11 +1,13 @@
 internal import Base
 
 extension KeyIndex {
-    /// Removes the revisions that a compaction at `revision` drops from the index. It visits only leaves with history.
+    /// Removes from the index some of the revisions that a compaction at `revision` drops. It visits only the leaves
+    /// whose keys have older revisions or tombstones.
     /// - Parameters:
-    ///   - start: the slice's first key; empty for the very first.
-    ///   - limit: number of keys with history after which the slice ends, at the end of a leaf.
-    /// - Returns: where the next slice starts; nil when all keys are done.
+    ///   - start: the key at which to begin; empty in the first call.
+    ///   - limit: the number of keys with older revisions or tombstones after which the call ends, at the end of a
+    ///     leaf.
+    /// - Returns: the `start` for the next call; nil when all keys are done.
     mutating func compact(at revision: Int64, from start: [UInt8], limit: Int, dropping rows: inout DroppedRows)
         -> [UInt8]?
     {
@@ -32,7 +34,8 @@ extension KeyIndex {
         }
     }
 
-    /// Returns the first leaf with history at or after the leaf of `key`, and the path to it. O(log n).
+    /// Returns the first leaf that has a key with an older revision or a tombstone, and the path to that leaf. The
+    /// search begins at the leaf that covers `key`. O(log n).
     private func firstLeafWithHistory(from key: [UInt8]) -> (path: [Step], leaf: Int)? {
         var path: [Step] = path(to: key.span.bytes)
         var node: Int = path.last.map { branches[$0.branch].children[$0.child] } ?? root

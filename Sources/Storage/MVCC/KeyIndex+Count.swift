@@ -7,7 +7,7 @@ extension KeyIndex {
     struct Tally: Sendable {
         /// The number of keys whose newest revision is not a tombstone.
         var live: Int = 0
-        /// A main revision after which none of the keys was created or deleted. Updates of a key do not raise it.
+        /// A main revision after which no key below this node was created or deleted. Updates of a key do not raise it.
         var changed: Int64 = 0
         /// The number of keys of which a compaction may remove something: an older revision, or their tombstone.
         var withHistory: Int = 0
@@ -45,8 +45,8 @@ extension KeyIndex {
         if level == 0 { leaves[node].parent = parent } else { branches[node].parent = parent }
     }
 
-    /// Recomputes a branch's tally and its children's parent links (invariant 4 of `KeyIndex`), after children have
-    /// moved into or out of the branch.
+    /// Recomputes a branch's summary of the keys below it (`tally`) and its children's parent links. Call it after
+    /// children have moved into or out of the branch.
     mutating func adoptChildren(of branch: Int, level: Int) {
         var sum: Tally = Tally()
         for child in branches[branch].children {
@@ -64,16 +64,17 @@ extension KeyIndex {
         }
     }
 
-    /// The progress of counting the keys of a range, which may take several slices.
+    /// The progress of counting the keys of a range. The count pauses when `budget` is spent, and can be resumed.
     struct Count {
         let revision: Revision
         var budget: ReadBudget
         var keys: Int = 0
-        /// The key at which the count continues, if the budget did not suffice.
+        /// The key at which to resume, if the count has paused because `budget` was spent.
         var next: [UInt8]?
     }
 
-    /// Counts the keys of a range that exist at a revision. It counts at least one leaf, whatever the budget is.
+    /// Counts the keys of a range that exist at a revision. It counts at least one leaf, even if `count.budget` is
+    /// spent.
     /// - Parameter end: the `range_end` of a request.
     /// - Complexity: O(log n), and as much again for each key that was created or deleted after the revision.
     func count(from start: RawSpan, to end: RawSpan, _ count: inout Count) {

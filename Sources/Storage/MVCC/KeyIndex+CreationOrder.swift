@@ -3,8 +3,8 @@ internal import Base
 // Every step of a lock or an election asks for the oldest or the newest key of its queue. Each node of the index keeps
 // bounds on the create revisions below it, so that such a request need not visit the whole queue.
 extension KeyIndex {
-    /// Bounds of the create revisions of some existing keys. A deletion leaves them too wide, which is safe, and the
-    /// next search that passes narrows them.
+    /// The lowest and highest create revision in a group of existing keys. Deleting a key leaves the bounds too wide,
+    /// which is safe. The next search that visits the group narrows the bounds again.
     struct CreationBounds: Sendable {
         var oldest: Int64 = .max
         var newest: Int64 = .min
@@ -35,7 +35,8 @@ extension KeyIndex {
         /// The best keys so far, in the search's order.
         var matches: [Match] = []
 
-        /// The best rank that a key within `bounds` can have; nil if no such key can become a match.
+        /// Returns the lowest rank (the earliest place in the search's order) that a key created within `bounds` can
+        /// have. Returns nil if no such key can be among the results.
         fileprivate func rank(within bounds: CreationBounds) -> Int64? {
             let oldest = max(bounds.oldest, admitted.oldest)
             let newest = min(bounds.newest, admitted.newest)
@@ -54,11 +55,11 @@ extension KeyIndex {
         }
     }
 
-    /// Finds the matches of a search in a range. It visits the most promising nodes first, and skips those that cannot
-    /// improve on what it has found.
-    /// - Parameter end: as in a request, but not empty.
-    /// - Returns: false if the budget is spent, or if a key has been deleted since the search's revision. The index
-    ///   does not know when such a key was created. The matches are then incomplete.
+    /// Finds the oldest or newest keys of a range by create revision, and stores them in `search.matches`. It visits
+    /// the most promising nodes first, and skips those that cannot improve on what it has found.
+    /// - Parameter end: the request's `range_end`, which must not be empty.
+    /// - Returns: false if `search.budget` is spent, or if a key has been deleted since the search's revision. The
+    ///   index does not know when such a key was created. The matches are then incomplete.
     /// - Complexity: O(log n) for each match, and for each key that the filters exclude although it comes earlier.
     mutating func search(from start: RawSpan, to end: RawSpan, _ search: inout CreationSearch) -> Bool {
         let isOpen: Bool = end.byteCount == 1 && end.byte(0) == 0
@@ -87,7 +88,7 @@ extension KeyIndex {
         }
         for (_, number) in promising.sorted(by: <) {
             let child = branches[node].children[number]
-            // Check the rank again: matches found in earlier siblings may rule out this child.
+            // Check the child again: the keys found in its siblings may all come before any key that it can hold.
             guard rank(of: child, level: level - 1, search) != nil else { continue }
             let isComplete = self.search(
                 below: child, level: level - 1, start, end, holdsStart: holdsStart && number == first,
@@ -111,9 +112,9 @@ extension KeyIndex {
         return true
     }
 
-    /// Returns the best rank that a key below `node` can have, or nil if the search can skip the node. The bounds
-    /// describe the keys that exist now, so a node whose keys have changed since the search's revision is never
-    /// skipped.
+    /// Returns the lowest rank (the earliest place in the search's order) that a key below `node` can have, or nil if
+    /// the search can skip the node. A node's summary describes the keys that exist now. So a node is never skipped if
+    /// its keys were created or deleted after the search's revision.
     private func rank(of node: Int, level: Int, _ search: CreationSearch) -> Int64? {
         let tally = tally(of: node, level: level)
         return tally.count(at: search.revision) == nil ? .min : search.rank(within: tally.created)

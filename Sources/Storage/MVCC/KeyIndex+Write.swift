@@ -33,7 +33,8 @@ extension KeyIndex {
         var change: Tally = Tally(record)
         change.live -= Tally(old).live
         change.withHistory -= Tally(old).withHistory
-        // Most changes update a key that already has history, which does not change the tallies.
+        // Most changes update a key that already has older revisions. The key counts kept in the tree's nodes then stay
+        // the same.
         guard
             change.live != 0 || change.withHistory != 0 || record.created != old.created
                 || change.changed > leaves[position.leaf].tally.changed

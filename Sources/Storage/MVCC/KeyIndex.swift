@@ -1,14 +1,15 @@
 internal import Base
 internal import MartletBackend
 
-/// All keys that have a revision after the last compaction, in order: a B+tree in memory whose leaves hold the key
-/// bytes packed and a `KeyRecord` for each.
+/// The in-memory index of all keys that have a revision after the last compaction. It is a B+tree whose leaves hold the
+/// packed key bytes and a `KeyRecord` for each key.
 ///
 /// Nodes are numbered and stored in arrays instead of separate objects. Only a compaction removes keys.
 ///
 /// Invariants: (1) within a leaf, and from leaf to leaf along `next`, keys ascend strictly; (2) a branch has one
 /// separator fewer than children, and separator i is after every key below child i and not after any below child i + 1;
-/// (3) all leaves have the same depth; (4) a node's tally covers all keys below it, and `parent` names its branch.
+/// (3) all leaves have the same depth; (4) a node's `tally` summarizes all keys below it, and `parent` names the branch
+/// above it.
 struct KeyIndex: Sendable {
     /// Maximum number of keys in a leaf. A larger value makes inserts slower, a smaller one needs more memory.
     static let leafCapacity = 64
@@ -38,7 +39,7 @@ struct KeyIndex: Sendable {
             tally.add(Tally(record))
         }
 
-        /// Recomputes the leaf's tally from its records. O(count).
+        /// Recomputes `tally`, the summary of the leaf's keys, from its records. O(count).
         mutating func recount() {
             tally = Tally()
             for record in records { tally.add(Tally(record)) }

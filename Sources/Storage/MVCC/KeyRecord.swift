@@ -11,7 +11,7 @@ struct KeyRecord: Sendable {
     /// The number of puts in the key's current generation, or 0 for a tombstone.
     var version: Int64
     private var subAndLease: UInt32
-    /// The slot in `RevisionHistory`; 0 when there are no older revisions.
+    /// The number under which `RevisionHistory` stores the key's older revisions; 0 if there are none.
     var history: UInt32
 
     private static let leaseFlag: UInt32 = 1 << 31
@@ -42,8 +42,8 @@ struct KeyRecord: Sendable {
 /// A key's revision that is visible to a read.
 struct VisibleRevision: Sendable {
     var modified: Revision
-    /// The key's create revision. Like `version`, it is zero unless this is the key's newest revision, and must then be
-    /// read from the row.
+    /// The key's create revision. The index knows it and `version` only for a key's newest revision. For an older
+    /// revision both are zero, and must be read from the backend's row.
     var created: Int64
     var version: Int64
 

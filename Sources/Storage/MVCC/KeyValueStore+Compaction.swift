@@ -9,11 +9,11 @@ extension KeyValueStore {
     /// The approximate number of bytes of rows that one commit removes. The commit has to read their pages.
     private static let removedBytesPerCommit: Int = 64 << 20
 
-    /// Drops the history at or below `revision`, except for what a read at `revision` needs. Reads below it fail
-    /// immediately; `compactStep` frees the memory and removes the rows.
+    /// Drops the history at or below `revision`, except for what a read at `revision` needs. Reads below `revision`
+    /// fail immediately; `compactStep` frees the memory and removes the rows.
     ///
-    /// The scheduled revision is committed with or before the first removal, so a restart always finds it and resumes
-    /// the compaction.
+    /// `revision` is committed to the backend no later than the first row removal, so a restart always finds it and
+    /// resumes the compaction.
     public func compact(_ revision: Int64) throws(StoreError) {
         if revision <= compactRevision { throw .rejected(.compacted) }
         if revision > currentRevision { throw .rejected(.futureRevision) }
@@ -38,19 +38,19 @@ extension KeyValueStore {
     /// The newest compaction whose history is gone from the backend file; −1 for none.
     public var removedRevision: Int64 { compaction.removedRevision(after: backend.commits) ?? compactRevision }
 
-    /// The bytes that count towards the quota. Buffered changes count only while every compaction is completely in the
-    /// file, because otherwise most of them may be history that is already compacted.
+    /// The bytes that count towards the quota. While a compaction is not completely in the file, the write buffer is
+    /// left out, because most of it may be history that is already compacted.
     public var bytesForQuota: Int { removedRevision == compactRevision ? backend.liveBytes : backend.sizeInUse }
 
     /// Whether a compaction has finished in memory, but needs a commit before ``removedRevision`` advances.
     public var hasUnwrittenRemoval: Bool { compaction.hasUnwrittenRemoval(after: backend.commits) }
 
-    /// Default size of a slice: about 0.1 ms of work, less than 1 ms even on slow machines.
+    /// The default `limit` of one `compactStep` call: about 0.1 ms of work, less than 1 ms even on slow machines.
     public static let compactionSlice = 100
 
-    /// Removes the next slice of compacted history.
-    /// - Parameter limit: size of the slice. A key with history counts 1, as does a removed row; a hashed row counts 1
-    ///   plus 1 for each KiB. A slice ends with the first leaf of the index, or row, that reaches the limit.
+    /// Removes a limited amount of compacted history. Call it repeatedly until the compaction has finished.
+    /// - Parameter limit: the work to do. A key with old revisions counts 1, as does a removed row; a hashed row counts
+    ///   1 plus 1 for each KiB. The call ends after the index leaf or the row that reaches the limit.
     public func compactStep(limit: Int = compactionSlice) throws(StoreError) -> CompactionProgress {
         precondition(limit > 0, "a compaction step of \(limit)")
         guard var task = compaction.running else { return .idle }
@@ -108,7 +108,8 @@ extension KeyValueStore {
             }
         } catch {
             guard case .damaged = error else { throw .backend(error) }
-            // After a damaged page this compaction continues without a hash, because later compactions wait for it.
+            // A page is damaged. Give up the hash but continue the compaction, because later compactions wait for this
+            // one.
             task.recordsHash = false
             return nil
         }
@@ -117,7 +118,8 @@ extension KeyValueStore {
         return next
     }
 
-    /// Removes up to `limit` of the oldest dropped rows. A row is read only if the space ledger has counted it.
+    /// Removes up to `limit` of the rows that the compaction has dropped from the index, oldest first. A row is read
+    /// only if its size must be subtracted from the space usage of its key prefix.
     /// - Returns: whether all dropped rows before `end` are removed.
     private func removeRows(before end: Revision, limit: Int) throws(StoreError) -> Bool {
         for _ in 0..<limit {
@@ -177,10 +179,10 @@ extension KeyIndex {
 }
 
 extension RowKey {
-    /// Whether a hash includes the row, in a store compacted at `compactRevision`.
+    /// Whether a `HashKV` hash includes this row, in a store compacted at `compactRevision`.
     /// - Parameters:
-    ///   - keepsAny: whether any key has a revision that is kept. If none has, `isKept` is ignored.
-    ///   - isKept: whether this row is one of the kept revisions.
+    ///   - keepsAny: whether the compaction keeps any revision of any key. If not, `isKept` is ignored.
+    ///   - isKept: whether the compaction keeps this row.
     func isHashed(compactedAt compactRevision: Int64, keepsAny: Bool, isKept: Bool) -> Bool {
         if revision.main <= compactRevision, keepsAny, !isKept { return false }
         return !(revision.main == compactRevision && isTombstone)

@@ -2,7 +2,7 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A write whose deletions did not fit into its budget.
+/// A write that has paused because it deletes more keys than one call may handle.
 enum UnfinishedWrite {
     case deleteRange(RangeDeletion, [UInt8], ResponseHeader)
     case txn(TxnExecution)
@@ -27,13 +27,13 @@ struct RangeDeletion {
 // A large deletion may take many calls. Its revision is published by the last call, so readers see either all of the
 // deletion or none of it.
 extension KeyValueStore {
-    /// Whether a write has paused because its budget ran out (see ``ReadBudget/dividesWrites``). Until
-    /// ``continueWrite(_:into:)`` has finished the write, the store takes no other change, and the backend makes no
-    /// commit. Reads and compactions go on.
+    /// Whether a write has paused because it deletes more keys than one call may handle (see
+    /// ``ReadBudget/dividesWrites``). Until ``continueWrite(_:into:)`` has finished the write, the store takes no other
+    /// change, and the backend makes no commit. Reads and compactions go on.
     package var isWriting: Bool { unfinished != nil }
 
-    /// Continues the paused write as far as the budget allows.
-    /// - Returns: a run for the remaining reads of the response, as the call that began the write would.
+    /// Continues a write that has paused in the middle of a large deletion, until it ends or `budget` is spent.
+    /// - Returns: a `ReadRun` if the write has ended but its response needs further reads; otherwise nil.
     package func continueWrite(_ budget: inout ReadBudget, into out: inout [UInt8]) throws(StoreError) -> ReadRun? {
         guard let (write, made) = unfinished.take() else { preconditionFailure("no write is unfinished") }
         changes = made
@@ -78,7 +78,7 @@ extension KeyValueStore {
         return try finish(ReadRun(bytes, header, keeping: deletion.sees.main, response), &budget, into: &out)
     }
 
-    /// Deletes the next keys of a range. It visits at least one key, whatever the budget is.
+    /// Deletes the next keys of a range. It visits at least one key, even if `budget` is spent.
     /// - Returns: whether the range is done.
     func delete(_ deletion: inout RangeDeletion, in bytes: [UInt8], _ budget: inout ReadBudget) -> Bool {
         let start: ArraySlice<UInt8> = deletion.next?[...] ?? bytes[deletion.command.key]

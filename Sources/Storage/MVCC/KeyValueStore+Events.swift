@@ -3,18 +3,18 @@ internal import MartletBackend
 internal import MartletEtcdProto
 
 extension KeyValueStore {
-    /// Default size of a slice of `readEvents`: about 0.3 ms of work.
+    /// The default `limit` of one `readEvents` call: about 0.3 ms of work.
     public static let eventSlice = 1000
 
-    /// Reads the next changes from the rows, and appends them to a batch.
+    /// Reads the next changes from the backend's rows, and appends them to `batch` as watch events.
     ///
     /// - Parameters:
-    ///   - limit: the size of the slice. A row counts 1 plus 1 for each KiB, and the call ends with the row that
-    ///     reaches the limit. A call that begins inside a revision stops at the end of that revision at the latest;
-    ///     otherwise every slice might end inside a revision.
+    ///   - limit: the work to do. A row counts 1 plus 1 for each KiB, and the call ends with the row that reaches the
+    ///     limit. A call that begins inside a revision stops at the end of that revision at the latest; otherwise every
+    ///     call might end inside a revision.
     ///   - byteLimit: the size at which the batch gets no further revision.
-    ///   - includingCompacted: whether a first revision below the compacted one is allowed, because the caller delays
-    ///     the removal of its rows.
+    ///   - includingCompacted: whether the batch may begin below the compaction revision. The caller must then delay
+    ///     the removal of those rows.
     /// - Returns: whether the batch holds only complete revisions. If not, call again before using it.
     /// - Throws: `compacted` when the first revision of the batch is below the compacted one.
     public func readEvents(
@@ -55,7 +55,8 @@ extension KeyValueStore {
                 guard let key = wanted else { return true }
                 let end = bytes.count
                 if !withPrevious.isEmpty, withPrevious.contains(bytes[key]), !Self.createsAgain(row, value) {
-                    // Copies the key: a slice would share `bytes` and cause a copy of all of it.
+                    // Copy the key. An `ArraySlice` would share the storage of `bytes`, so the append would copy the
+                    // whole buffer.
                     try appendPrevious(of: Array(bytes[key]), before: row.revision.main, to: &bytes)
                 }
                 left -= (bytes.count - start) >> 10

@@ -2,26 +2,27 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A hash of the rows up to a revision, computed in slices. The store may change between them. Format:
-/// docs/formats/backend.md, "Hashes".
+/// The state of a `HashKV` computation over the rows up to a revision. It advances in short steps, between which the
+/// store may change. Format: docs/formats/backend.md, "Hashes".
 public struct HashRun: Sendable {
     /// The requested revision; 0 for the current one.
     fileprivate let revision: Int64
     /// The last main revision that the hash includes.
     fileprivate let last: Int64
-    /// The store's compaction revision when the run began. A later compaction restarts the run.
+    /// The store's compaction revision when hashing began. A later compaction makes hashing start over.
     fileprivate var compactRevision: Int64
     fileprivate var keepsAny: Bool
     /// The next row to visit.
     fileprivate var next = Revision.zero
     fileprivate var hash = KeyValueHash.Accumulator()
-    /// A filter of the keys that have history. Later writes do not invalidate it, because they come after `last`.
+    /// A Bloom filter of the keys that have older revisions or tombstones. Later writes do not invalidate it, because
+    /// the hash ends at revision `last`.
     fileprivate var filter: HistoryFilter?
     fileprivate var slices: Int = 0
 }
 
 extension KeyValueStore {
-    /// Default size of a slice: about 0.3 ms of work.
+    /// The default `limit` of one `hashStep` call: about 0.3 ms of work.
     public static let hashSlice = 2000
 
     /// Begins to hash the rows up to `revision`, or up to the current revision for 0. O(1), but O(keys) if no key
@@ -37,10 +38,11 @@ extension KeyValueStore {
     }
 
     /// Hashes the next rows.
-    /// - Parameter limit: size of the slice. A row counts 1 plus 1 for each KiB; the slice ends with the row that
-    ///   reaches the limit.
-    /// - Returns: the hash when all rows are included; for the revision of a recent compaction the recorded hash.
-    /// - Throws: also when the revision has been compacted since the run began.
+    /// - Parameter limit: the work to do. A row counts 1 plus 1 for each KiB; the call ends with the row that reaches
+    ///   the limit.
+    /// - Returns: the hash, or nil if rows remain. If a recent compaction recorded a hash for the revision, that hash
+    ///   is returned at once.
+    /// - Throws: if a row cannot be read, or the revision has been compacted since `beginHash`.
     public func hashStep(_ run: inout HashRun, limit: Int = hashSlice) throws(StoreError) -> KeyValueHash? {
         precondition(limit > 0, "a hash step of \(limit)")
         if let recorded = recordedHash(run.revision) { return recorded }
@@ -54,8 +56,8 @@ extension KeyValueStore {
                 revision: run.revision, last: run.last, compactRevision: compactRevision,
                 keepsAny: index.hasAny(at: run.last))
         }
-        // The filter is built only in the second slice, because it would cost a short hash more than it saves. It is
-        // not built during a compaction, when the index lacks some rows.
+        // Build the Bloom filter that saves index look-ups only in the second call: for a short hash it would cost more
+        // than it saves. Do not build it during a compaction, when the index lacks some rows.
         run.slices += 1
         if run.slices == 2, compactRevision > 0, !isCompacting { run.filter = HistoryFilter(index) }
         let filter: HistoryFilter? = run.filter
@@ -75,10 +77,12 @@ extension KeyValueStore {
                 left -= 1 + value.count >> 10
                 var isKept = true
                 if row.revision.main <= compactRevision, !keepsAny {
-                    // In this case the hash includes every row, so skip those that a compaction has yet to remove.
+                    // With `keepsAny` false, `isHashed` does not filter out compacted rows. Skip those that the
+                    // compaction has yet to remove.
                     guard try index.keeps(row, value, compactedAt: compactRevision) else { return true }
                 } else if row.revision.main <= compactRevision, Self.mayHaveHistory(value, filter) {
-                    // Unlike the hash of a compaction, this hash never treats a tombstone as kept.
+                    // Unlike the hash that a compaction records, a hash computed on request never counts a tombstone as
+                    // surviving the compaction.
                     let newest = try index.newest(of: row, value, through: last)
                     isKept = !row.isTombstone && newest == row
                 }
@@ -116,13 +120,13 @@ extension KeyValueStore {
         compaction.hashes.last { $0.revision == revision }
     }
 
-    /// Begins a run for an encoded `HashKVRequest`.
+    /// Begins to compute the hash that an encoded `HashKVRequest` asks for. Continue with `hashStep`.
     public func beginHash(_ request: [UInt8]) throws(StoreError) -> HashRun {
         try beginHash(try decoding { () throws(WireError) in try WireMessage(request).signed(1) })
     }
 
-    /// Takes note of a peer's `HashKVRequest`. A request for the compaction revision shows that the leader compares the
-    /// hashes of compactions, so the next compactions record their hashes.
+    /// Makes the next compactions record their hashes if a peer's `HashKVRequest` asks for the compaction revision.
+    /// Such a request shows that the leader compares the members' compaction hashes.
     package func noteCheck(_ request: [UInt8]) {
         guard (try? WireMessage(request).signed(1)) == compactRevision else { return }
         hashedCompactions = max(hashedCompactions, CompactionState.hashLimit)

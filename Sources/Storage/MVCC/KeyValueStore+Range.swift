@@ -8,8 +8,8 @@ struct RangeWalk: Sendable {
     enum Counting: Sendable, Equatable {
         /// The keys are counted as they are visited, and those beyond the limit are counted after the last result.
         case alongside
-        /// The keys are counted before the first result, and that count is still in progress. A stream has to recognize
-        /// its last result, because the message with that result must also have the header, `more` and `count`.
+        /// The keys are counted before the first result, and that count is still in progress. A streamed range needs
+        /// the count to recognize its last result, whose message must also have the header, `more` and `count`.
         case ahead
         /// The count before the first result has finished, and found this number of keys.
         case finished(Int)
@@ -28,11 +28,11 @@ struct RangeWalk: Sendable {
     var onlyCounts = false
     /// Sorts results that are not returned in key order.
     var sorter: ResultSorter?
-    /// The total bytes of the results' rows while the response is only measured and the rows are left out. It is nil
-    /// during a normal read.
+    /// The total size of the results' rows, if this read only computes the response's size and does not copy the rows.
+    /// It is nil during a normal read.
     var measured: Int?
-    /// The mean size of a result in the previous part, from which the next part is planned. With 0, the next part is
-    /// read without a plan.
+    /// For a response that is sent in parts, the mean size of a result in the previous part. It determines how many
+    /// rows of the next part another thread is given to read. With 0, the store reads the next part itself.
     var rowBytes: Int = 0
     var counting: Counting = .alongside
 
@@ -51,7 +51,7 @@ struct RangeWalk: Sendable {
         }
     }
 
-    /// The number of results, if the keys have been counted ahead.
+    /// The number of results that the range will return, or nil unless its keys were counted before the first result.
     func resultCount(of command: RangeCommand) -> Int? {
         guard case .finished(let keys) = counting else { return nil }
         return min(keys, command.resultLimit)
@@ -80,7 +80,7 @@ extension RangeCommand {
 }
 
 extension KeyValueStore {
-    /// Default size of a slice of reading, in units of `ReadBudget`: less than a millisecond of work.
+    /// The default work that a read does before it pauses, in units of `ReadBudget`: less than a millisecond.
     public static let readSlice = 1000
 
     /// Executes a range read and appends an encoded `RangeResponse`, without a time limit.
@@ -104,8 +104,9 @@ extension KeyValueStore {
             try decoding { () throws(WireError) in try RangeCommand(request) }, in: request, header: header, into: &out)
     }
 
-    /// Executes a read like `range`, as far as the budget and its part size allow.
-    /// - Returns: a run that performs the rest, in which case nothing is appended; nil if the response is complete.
+    /// Executes a read like `range`, but pauses when `budget` is spent or the response exceeds `budget.partSize`.
+    /// - Returns: nil if the whole response was appended to `out`. Otherwise nothing is appended, and the returned
+    ///   `ReadRun` finishes the read.
     public func beginRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -197,8 +198,8 @@ extension KeyValueStore {
 
     // MARK: Results in key order
 
-    /// Appends the next results like `appendNext`, for a walk that counts its keys first. The call that appends the
-    /// last result also appends the remaining fields, however little budget is left.
+    /// Appends the next results of a streamed range, whose keys are counted before the first result. The call that
+    /// appends the last result also appends `more` and `count`, even if `budget` is spent.
     private func appendNextOfStream(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -209,8 +210,8 @@ extension KeyValueStore {
             let keys: Int = walk.count
             walk = RangeWalk(command, at: walk.revision)
             walk.counting = .finished(keys)
-            // If this slice only continued the count, its rows were not prefetched (see `RowsAhead`), so the results
-            // wait for the next slice.
+            // If the count took several calls, return the first results in the next call. Their rows have not been
+            // prefetched yet (see `RowsAhead`).
             guard isFirstSlice else { return false }
         }
         guard case .finished(let keys) = walk.counting else { preconditionFailure("the keys have not been counted") }
@@ -224,7 +225,7 @@ extension KeyValueStore {
     }
 
     /// Appends the next results in key order, each as protobuf field `field`.
-    /// - Returns: whether the walk has reached its end.
+    /// - Returns: whether the whole range has been read.
     func appendNextInKeyOrder(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], field: Int, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -262,9 +263,9 @@ extension KeyValueStore {
         }
     }
 
-    /// Passes the next existing keys of a range to `body`, numbered from 1, until the budget is spent. After `body`
+    /// Passes the next existing keys of a range to `body`, numbered from 1, until `budget` is spent. After `body`
     /// returns false the remaining keys are only counted, unless they were counted before the first result.
-    /// - Returns: whether the walk has reached its end.
+    /// - Returns: whether the whole range has been visited.
     @inline(__always)
     func visitNext(
         _ walk: inout RangeWalk, _ command: RangeCommand, in request: [UInt8], _ budget: inout ReadBudget,
@@ -303,7 +304,7 @@ extension KeyValueStore {
         }
         walk.count = count
         budget = left
-        // A single key has no successor in the range. Otherwise continue at the smallest possible next key.
+        // The read is done if it did not stop early or asked for a single key. Otherwise it resumes just after `last`.
         guard let last, !command.rangeEnd.isEmpty else { return true }
         if !goesOn, case .finished = walk.counting { return true }
         walk.next = Array(index.leaves[last.leaf].keys.key(at: last.slot)) + [0]

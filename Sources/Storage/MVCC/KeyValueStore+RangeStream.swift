@@ -1,28 +1,29 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// The position in a response that is sent in parts. It is the complete state between two parts; the store keeps
-/// nothing for it.
+/// The position in a response that is sent in parts. The cursor holds everything needed to read the next part, and the
+/// store keeps no state for it.
 ///
-/// The parts are the messages of a streamed range, which does not delay compactions, or pieces of a unary response. A
-/// piece ends between two fields.
+/// A part is either a message of a streamed range, or a piece of a long unary response that ends between two protobuf
+/// fields. A streamed range does not delay compactions.
 public final class RangeCursor: Sendable {
-    /// The bytes that the commands' offsets refer to.
+    /// The encoded request. The decoded operations refer to their keys by offsets into these bytes.
     let request: [UInt8]
     /// The response's header, with the revision that the store had when the response began.
     let header: ResponseHeader
-    /// The operations that make up the response, without their encoded bodies.
+    /// The list of operations that the response answers. It holds none of their encoded results.
     let response: ResponseParts
     let position: ResponseParts.Position
-    /// The size in bytes of the previous part, or of a part that was dropped for exceeding the part size. The next part
-    /// may be as large.
+    /// The size in bytes of the response's previous part, or of an attempt at the next part that was dropped as too
+    /// long. The next part may be this large, even if that exceeds the usual limit.
     public let partBytes: Int
     /// Remaining bytes of a unary response that has begun; nil otherwise.
     public let left: Int?
-    /// The pin that keeps the history which a unary response needs, or nil for a streamed range.
+    /// A token that delays compactions while a unary response still needs its revision. It is nil for a streamed range.
     public let pin: RevisionPin?
 
-    /// Whether the cursor is at the start of a unary response that has not been measured; see ``RangePlan/beginning``.
+    /// Whether the cursor is at the start of a unary response whose total size is not known yet; see
+    /// ``RangePlan/beginning``.
     public var isBeginning: Bool { left == nil && pin != nil }
     /// The bytes that the cursor keeps in memory for the order of sorted results.
     public var orderBytes: Int { response.orderBytes }
@@ -50,8 +51,8 @@ public final class RangeCursor: Sendable {
         self.init(request, header, response, at: ResponseParts.Position(walk: walk), pin: pin)
     }
 
-    /// The range that the cursor is in, and the progress there. It is nil between two operations, and in an operation
-    /// that is not a range.
+    /// The range operation that the cursor is in, and how far it has been read. It is nil between two operations of a
+    /// transaction, and in an operation that is not a range.
     var range: (command: RangeCommand, walk: RangeWalk)? {
         guard case .range(let command, _, _) = response.parts[position.part], let walk = position.walk else {
             return nil
@@ -66,13 +67,14 @@ public final class RangeCursor: Sendable {
         RangeCursor(request, header, response, at: position, partBytes: partBytes, left: left, pin: pin)
     }
 
-    /// Appends the part that begins here: a piece of a unary response, or a `RangeStreamResponse`. Only a stream's last
-    /// message has header, `more` and `count`. That message also has the last result: Kubernetes stops reading at the
-    /// message that fills its page, and takes the revision and the count from there.
+    /// Appends the part of the response that begins at this cursor: a piece of a unary response, or a
+    /// `RangeStreamResponse`. Only a stream's last message has header, `more` and `count`. That message also has the
+    /// last result: Kubernetes stops reading at the message that fills its page, and takes the revision and the count
+    /// from there.
     /// - Parameters:
     ///   - header: the header for a stream's last message.
-    ///   - partSize: the intended size. A part that overflows both this and ``partBytes`` is dropped, and the returned
-    ///     cursor records its size for a retry.
+    ///   - partSize: the intended size. A part that is more than twice as long as both this and ``partBytes`` is
+    ///     dropped, and the returned cursor records its size for a retry.
     ///   - fields: advances the position, and appends the fields that it passes.
     /// - Returns: the position of the next part; nil after the last one.
     func appendPart(
@@ -101,8 +103,8 @@ public final class RangeCursor: Sendable {
             let before: Int = next.part == position.part ? position.walk?.admitted ?? 0 : 0
             if let admitted = next.walk?.admitted { next.walk?.rowBytes = bytes / max(1, admitted - before) }
             let rest: Int? = left.map { $0 - bytes }
-            // The client has already been told the total size, so a different size must fail. The size can change if a
-            // snapshot with other rows has replaced the store since.
+            // The client has already been told the response's total size, so fail if the parts do not add up to it.
+            // That can happen if a raft snapshot with other rows has replaced the store since.
             if let rest, isLast ? rest != 0 : rest < 0 { throw .rejected(.compacted) }
             if isStream {
                 let size: Int = bytes + (isLast ? header.fieldSize : 0)
@@ -120,7 +122,7 @@ public final class RangeCursor: Sendable {
 }
 
 /// A token that exists while a read at an old revision is in progress. The owner of the store keeps a weak reference to
-/// the pin, and delays compactions while it is alive.
+/// the token, and delays compactions while the token is alive.
 public final class RevisionPin: Sendable {
     /// The main revision of the read.
     public let revision: Int64
@@ -148,14 +150,14 @@ extension KeyValueStore {
         return cursor
     }
 
-    /// Appends the next message of a stream, or the next piece of a unary response that ``ReadRun/takeRest()`` has
-    /// returned, with as many results as the budget and its part size allow.
+    /// Appends the next message of a streamed range, or the next piece of a long unary response. It reads results until
+    /// `budget` is spent or `budget.partSize` is reached.
     /// - Parameters:
-    ///   - isHeld: whether the required history was kept, regardless of later compactions.
+    ///   - isHeld: whether the caller has kept compactions from removing the rows that the response needs.
     ///   - out: the buffer for the part. Nothing is appended on an error, when the budget was spent on keys that are
     ///     not results, or when a row needs a larger part: see ``RangeCursor/partBytes``.
     /// - Returns: the position of the next part; nil after the last one.
-    /// - Throws: `compacted` if the range's revision has been compacted and the history is not held.
+    /// - Throws: `compacted` if the range's revision has been compacted and `isHeld` is false.
     public func appendPart(
         from cursor: RangeCursor, isHeld: Bool, header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]

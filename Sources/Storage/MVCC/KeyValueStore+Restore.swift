@@ -11,8 +11,8 @@ extension KeyValueStore {
         let scheduled = try compactionMark(MetaKey.scheduledCompactRevision)
         compactRevision = finished ?? -1
         var rows: RestoredRows = indexed ?? RestoredRows()
-        // Read the rows now if the pass that opened the file delivered none. That pass misses a small bucket, which has
-        // no pages of its own, and gives up at a damaged row, whose error is thrown here.
+        // Rows are normally indexed while the file is opened; read them now if none were. That happens if the bucket is
+        // small enough to be stored inline, or if a row is damaged. The damaged row's error is thrown here.
         if rows.last == nil {
             try restoreRows(into: &rows)
             rows.finish()
@@ -23,8 +23,8 @@ extension KeyValueStore {
         try restoreLeases()
         currentRevision = max(currentRevision, finished ?? 0, scheduled ?? 0)
         if let scheduled, scheduled > compactRevision {
-            // The compaction did not finish before the restart; reads below its revision have been refused since it was
-            // scheduled.
+            // Resume a compaction that did not finish before the restart. Reads below its revision have been refused
+            // since it was scheduled.
             compaction.start(CompactionTask(revision: scheduled, previous: compactRevision, recordsHash: false))
             compactRevision = scheduled
         }
@@ -80,7 +80,8 @@ package final class IndexedRows: RowReader {
     private var rows: RestoredRows? = RestoredRows()
 
     /// Creates a reader that has seen no rows.
-    /// - Parameter notesSizes: whether to record the rows' sizes, because the store may need a ``SpaceLedger`` at once.
+    /// - Parameter notesSizes: whether to record the rows' sizes, because the store may need its space usage by key
+    ///   prefix (``SpaceLedger``) at once.
     package init(notesSizes: Bool = false) { if notesSizes { rows?.sizes = RowSizes() } }
 
     package func read(_ row: RowKey?, _ value: Span<UInt8>) {

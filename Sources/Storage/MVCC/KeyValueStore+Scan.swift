@@ -2,8 +2,8 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A prefetch of the rows that the next slice of the space ledger's scan reads from the backend's file. It can run on
-/// another thread, so that the scan does not wait for the disk.
+/// Prefetches from the backend's file the rows that the next call of `scanRows` reads to count space usage by key
+/// prefix. It can run on another thread, so that the store does not wait for the disk.
 package struct ScanPrefetch: Sendable {
     fileprivate static let replacedRows: Int = 64
 
@@ -12,8 +12,8 @@ package struct ScanPrefetch: Sendable {
     fileprivate let limit: Int
     fileprivate let replaced: [Revision]
 
-    /// Reads the rows into memory, and blocks on the disk. Errors are ignored, because the scan itself reports rows
-    /// that cannot be read.
+    /// Reads the rows into memory, and blocks on the disk. Errors are ignored, because `scanRows` reads the same rows
+    /// afterwards and reports them.
     package func perform() {
         for row in replaced { try? version.forEachRow(from: row) { _ in false } }
         guard let next else { return }
@@ -26,17 +26,18 @@ package struct ScanPrefetch: Sendable {
     }
 }
 
-// The ``SpaceLedger`` is filled by a scan that follows the writes, so that a write itself does no work for the ledger.
+// The store's space usage by key prefix (``SpaceLedger``) is counted by scanning rows after they are written, so that a
+// write itself does no extra work.
 extension KeyValueStore {
     /// The bytes that a row takes in its page besides its contents: its revision and the page's entry for it.
     static let rowOverhead: Int = 33
 
-    /// Whether the store has a space ledger that has not counted all rows yet.
+    /// Whether the store counts its space usage by key prefix and has rows left to count.
     package var hasRowsToScan: Bool {
         ledger.map { !$0.isComplete || $0.next.main <= currentRevision || !$0.unmeasured.isEmpty } ?? false
     }
 
-    /// Returns a prefetch of the rows that the scan's next slice may need from the disk, or nil if it needs none.
+    /// Returns a prefetch of the rows that the next call of `scanRows` may need from the disk, or nil if it needs none.
     package func rowsToFetch(limit: Int) -> ScanPrefetch? {
         guard hasRowsToScan, let ledger, isStored(ledger.next) || !ledger.unmeasured.isEmpty else { return nil }
         return ScanPrefetch(
@@ -44,9 +45,9 @@ extension KeyValueStore {
             replaced: ledger.unmeasured.prefix(ScanPrefetch.replacedRows).compactMap(\.former))
     }
 
-    /// Adds the next rows to the ledger. It reads their keys, not their values.
+    /// Adds the next rows to the store's count of space usage by key prefix. It reads their keys, not their values.
     /// - Parameters:
-    ///   - limit: the size of the slice. A row counts 1, and a row in the file 1 more for each KiB.
+    ///   - limit: the work to do. A row counts 1, and a row in the file 1 more for each KiB.
     ///   - isFetched: whether the rows of ``rowsToFetch(limit:)`` are in memory. If not, the call reads nothing that
     ///     needs the disk.
     package func scanRows(limit: Int, isFetched: Bool = true) throws(StoreError) {
@@ -70,9 +71,10 @@ extension KeyValueStore {
         }
     }
 
-    /// Fills the new ledger of a store that has just been opened from the recorded `sizes`, without reading any row.
+    /// Computes the space usage by key prefix of a store that has just been opened. It uses the `sizes` that were
+    /// recorded while the file was opened, and reads no row.
     package func scanRows(_ sizes: RowSizes) {
-        // There are no sizes if the store read its rows itself instead of during the opening of the file.
+        // `sizes` is empty if the rows were not indexed while the file was opened, but only afterwards.
         guard !sizes.rows.isEmpty, var ledger = self.ledger.take() else { return }
         precondition(ledger.start == nil && backend.firstBufferedRow == nil, "the sizes are those of other rows")
         ledger.start = currentRevision
@@ -109,8 +111,8 @@ extension KeyValueStore {
                 left -= isStored(row.revision) ? 1 + value.count >> 10 : 1
                 let (prefix, bytes): ([UInt8], Int) = try Self.charge(row, value)
                 let main: Int64 = row.revision.main
-                // A compacted row counts from the creation of its key: it only replaced earlier rows, so a rewritten
-                // key is not new growth.
+                // A row at or below the compaction revision is dated to the creation of its key. It only replaced
+                // earlier rows, and rewriting a key must not count as recent growth.
                 ledger.add(bytes, to: prefix, since: main > compacted ? main : min(main, Self.creation(of: value)))
                 guard main >= compacted else { return true }
                 let former: RowKey? = main > compacted ? try index.newest(of: row, value, through: main - 1) : nil
@@ -142,7 +144,7 @@ extension KeyValueStore {
         return try measure(record.modified) { row throws(WireError) in try StoredKeyValue(decoding: row).value.count }
     }
 
-    /// Returns the key prefix whose account a row is charged to, and the bytes that are charged.
+    /// Returns the key prefix towards whose space usage a row counts, and the number of bytes that it adds.
     static func charge(_ row: RowKey, _ value: Span<UInt8>) throws(BackendError) -> (prefix: [UInt8], bytes: Int) {
         do throws(WireError) {
             let key: Range<Int> = try StoredKeyValue.keyRange(in: value)

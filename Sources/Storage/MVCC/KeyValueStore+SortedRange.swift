@@ -21,7 +21,7 @@ extension RangeCommand {
 
 // These methods serve ranges whose results are sorted in another order than that of ascending keys.
 extension KeyValueStore {
-    /// Collects the results, sorts them and appends them, as far as the budget allows. The request's `limit` applies
+    /// Collects a range's results, sorts them and appends them, until `budget` is spent. The request's `limit` applies
     /// after filtering and sorting.
     /// - Returns: whether all results have been appended.
     func sortNext(
@@ -86,8 +86,8 @@ extension KeyValueStore {
         }
     }
 
-    /// Takes all results from a search of the index, so that the walk only has to count the keys. Leaves the walk as it
-    /// is if the search fails.
+    /// Finds the oldest or newest few keys of a range with a direct search of the index, and passes them to `sorter`.
+    /// `walk` then only has to count the range's keys. If the search fails, `walk` is unchanged.
     private func collectByCreation(
         _ walk: inout RangeWalk, _ sorter: inout ResultSorter, _ command: RangeCommand, in request: [UInt8],
         _ budget: inout ReadBudget
@@ -95,8 +95,8 @@ extension KeyValueStore {
         let admitted = KeyIndex.CreationBounds(
             oldest: command.minCreateRevision == 0 ? .min : command.minCreateRevision,
             newest: command.maxCreateRevision == 0 ? .max : command.maxCreateRevision)
-        // The search wants one match more than the limit, to know whether to set `more`. It has a budget of its own,
-        // because with the remainder of a busy slice it would fail just when it is needed.
+        // Search for one key more than the limit, to know whether to set `more`. The search gets a fresh work budget,
+        // because on a busy member what is left of `budget` would make it fail just when it is needed.
         var search = KeyIndex.CreationSearch(
             revision: walk.revision, admitted: admitted, isDescending: command.sortOrder == .descending,
             wanted: command.resultLimit + 1, budget: ReadBudget(units: Self.readSlice / 4))
@@ -105,7 +105,8 @@ extension KeyValueStore {
             &search)
         budget.use(search.budget)
         guard isComplete else { return }
-        // The sorter needs the ordinals only among keys of one create revision, and those are in key order.
+        // The sorter uses `ordinal` only to order keys with the same create revision, and the search returns such keys
+        // in key order.
         for (ordinal, match) in search.matches.enumerated() {
             let item = try item(ordinal, match.visible, command, &budget)
             try sorter.insert(item) { (a, b) throws(StoreError) in try precedes(a, b, command, &budget) }

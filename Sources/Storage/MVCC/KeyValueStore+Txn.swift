@@ -16,14 +16,14 @@ extension KeyValueStore {
         precondition(run == nil, "a budget without end is spent")
     }
 
-    /// Executes the changes of a transaction like `txn`, but only as many of its reads as the budget allows.
+    /// Executes the changes of a transaction like `txn`, but only as many of its reads as `budget` allows.
     /// - Parameters:
     ///   - evaluation: the finished evaluation of the compares, if there was one. No entry may have been applied since
     ///     it began.
     ///   - isAwaited: whether a client waits for the response. If not, reads that only serve the response are skipped;
     ///     their revisions are still checked.
-    /// - Returns: a run that performs the rest of the reads, in which case nothing is appended; nil if the response is
-    ///   complete.
+    /// - Returns: nil if the whole response was appended to `out`. Otherwise nothing is appended, and the returned
+    ///   `ReadRun` performs the remaining reads.
     public func beginTxn(
         _ command: TxnCommand, in bytes: [UInt8], header: ResponseHeader, after evaluation: CompareEvaluation? = nil,
         isAwaited: Bool = true, _ budget: inout ReadBudget, into out: inout [UInt8]
@@ -46,8 +46,9 @@ extension KeyValueStore {
         CompareEvaluation(command, in: bytes, at: .end(of: currentRevision))
     }
 
-    /// Decodes and executes a `TxnRequest` without changes, as far as the budget allows.
-    /// - Returns: a run that performs the rest, in which case nothing is appended; nil if the response is complete.
+    /// Decodes and executes a read-only `TxnRequest`, and pauses when `budget` is spent.
+    /// - Returns: nil if the whole response was appended to `out`. Otherwise nothing is appended, and the returned
+    ///   `ReadRun` performs the remaining reads.
     public func beginReadOnlyTxn(
         _ request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {
@@ -55,8 +56,9 @@ extension KeyValueStore {
         return try beginReadOnlyTxn(command, in: request, header: header, &budget, into: &out)
     }
 
-    /// Executes a read-only transaction that is already decoded, as far as the budget allows.
-    /// - Returns: a run that performs the rest, in which case nothing is appended; nil if the response is complete.
+    /// Executes a read-only transaction that is already decoded, and pauses when `budget` is spent.
+    /// - Returns: nil if the whole response was appended to `out`. Otherwise nothing is appended, and the returned
+    ///   `ReadRun` performs the remaining reads.
     public func beginReadOnlyTxn(
         _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -121,7 +123,8 @@ extension KeyValueStore {
         _ command: TxnCommand, in bytes: [UInt8], at revision: Revision, _ evaluation: CompareEvaluation?
     ) throws(StoreError) -> TxnPath {
         var path = TxnPath(succeeded: [Bool](repeating: false, count: command.txns.count))
-        // Only nested transactions in a chosen branch are reached; they follow the transaction that contains them.
+        // A nested transaction is evaluated only if it is in a chosen branch. In `command.txns` it comes after the
+        // transaction that contains it, so one pass is enough.
         var isReached = command.txns.count > 1 ? [Bool](repeating: false, count: command.txns.count) : []
         for index in command.txns.indices where index == 0 || isReached[index] {
             let txn = command.txns[index]
@@ -172,7 +175,8 @@ extension KeyValueStore {
 
     // MARK: Execution
 
-    /// Executes the rest of the chosen branch, and records for the response the reads with their revisions.
+    /// Executes the remaining operations of a transaction's chosen branch. Reads are first only listed, each with the
+    /// revision that it must see, and are performed when the response is built.
     func execute(_ execution: consuming TxnExecution, _ budget: inout ReadBudget, into out: inout [UInt8])
         throws(StoreError) -> ReadRun?
     {
@@ -232,8 +236,8 @@ struct TxnExecution {
     var walk: TxnWalk
     /// The response that is being collected, or nil if no client waits for it.
     var response: ResponseParts?
-    /// The positions in `response` of the nested transactions that have begun but not ended. Each of those parts gets
-    /// its `end` when its transaction ends.
+    /// The indexes in `response.parts` of the nested transactions that have begun but not ended. When one ends, its
+    /// element is updated with the index at which its operations end.
     var open: [Int] = []
     var deletion: RangeDeletion?
 }

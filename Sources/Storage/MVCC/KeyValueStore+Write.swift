@@ -33,8 +33,9 @@ extension KeyValueStore {
         precondition(run == nil, "a budget without end is spent")
     }
 
-    /// Deletes like `deleteRange`, but reads only as many previous values as the budget allows.
-    /// - Returns: a run that reads the rest, in which case nothing is appended; nil if the response is complete.
+    /// Deletes like `deleteRange`, but reads only as many previous values as `budget` allows.
+    /// - Returns: nil if the whole response was appended to `out`. Otherwise nothing is appended, and the returned
+    ///   `ReadRun` reads the remaining values.
     public func beginDeleteRange(
         _ command: DeleteRangeCommand, in bytes: [UInt8], header: ResponseHeader, _ budget: inout ReadBudget,
         into out: inout [UInt8]
@@ -89,8 +90,8 @@ extension KeyValueStore {
         assert(new.created <= revision.main, "\(revision) is in a generation that begins at \(new.created)")
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
-        // A shared value keeps its whole log entry in memory, but the backend's limits count only the value. So a value
-        // is shared only if it is at least half of the entry.
+        // The backend can keep a reference to the value instead of a copy. That keeps the whole log entry in memory
+        // while the backend's limits count only the value, so do it only if the value is at least half of the entry.
         let isShared: Bool = value.count >= GatheredBytes.shortestShared && value.count >= bytes.count / 2
         backend.putRow(revision, row, key: key, value: bytes[value], sharesValue: isShared)
         assert(backend.lastPendingRow == revision, "row \(revision) is not the last one")
@@ -141,8 +142,8 @@ extension KeyValueStore {
     /// Returns a snapshot of the keys attached to a lease, which can be read in steps while the store changes.
     package func attachedKeys(ofLease id: LeaseID) -> AttachedKeys.Keys { leases.attached.keys(of: id) }
 
-    /// Whether each key of a lease lies in one of the ranges, which are disjoint and ascending. O(log n) for each range
-    /// that has one of them.
+    /// Whether every key of a lease lies in one of `ranges`, which must be disjoint and ascending. O(log n) for each
+    /// range that contains a key of the lease.
     public func areKeys(ofLease id: LeaseID, within ranges: [KeyRange]) -> Bool {
         leases.areKeys(of: id, within: ranges)
     }

@@ -28,11 +28,13 @@ public final class KeyValueStore {
     var changes: Int64 = 0
     /// A paused write that the next call continues, with the number of changes that it has made.
     var unfinished: (write: UnfinishedWrite, changes: Int64)?
-    /// The value of ``liveKeyCount`` at `currentRevision`, before any unfinished write.
+    /// The value of ``liveKeyCount`` at `currentRevision`. Readers see this count while a large deletion is paused
+    /// halfway.
     var keysBeforeWrite: Int = 0
     var compaction = CompactionState()
     var droppedRows: DroppedRows = DroppedRows()
-    /// How many further compactions record a hash for a corruption check, although the store is large.
+    /// The number of upcoming compactions that record a hash for the corruption check even if the store is large. In a
+    /// small store every compaction records one.
     package var hashedCompactions: Int = 0
     /// The record of which prefixes use the store's space, or nil if the store's owner does not need one. See
     /// ``scanRows(limit:isFetched:)``.
@@ -59,7 +61,7 @@ public final class KeyValueStore {
     /// Number of existing keys.
     public var liveKeyCount: Int { index.liveCount }
 
-    /// The number of keys that readers see, which does not reflect an unfinished write.
+    /// The number of keys that readers see. A large deletion that is paused halfway has not lowered it yet.
     package var publishedKeyCount: Int { isWriting ? keysBeforeWrite : liveKeyCount }
 
     /// Keys in the index, including deleted ones that are not compacted yet.
@@ -87,8 +89,8 @@ public final class KeyValueStore {
         return response
     }
 
-    /// Performs as many of a request's reads as the budget allows.
-    /// - Returns: a run that performs the rest; nil if the response is complete and appended.
+    /// Performs as many of a request's reads as `budget` allows.
+    /// - Returns: `run` if it has reads left; nil if the response is complete and appended.
     func finish(
         _ run: ReadRun, _ budget: inout ReadBudget, into out: inout [UInt8]
     ) throws(StoreError) -> ReadRun? {

@@ -109,8 +109,8 @@ struct LeaseTable: Sendable {
         if let id = leaseOfKey[Self.shard(of: key)].removeValue(forKey: key) { attached.remove(key, of: id) }
     }
 
-    /// Notes the lease of a row while the file is read; ``LeaseID/none`` for none. The table is incomplete until
-    /// ``finishRestoring(from:)``.
+    /// Records the lease of `key` while the backend's rows are read at start-up. Pass ``LeaseID/none`` for a key
+    /// without a lease. Call ``finishRestoring(from:)`` after the last row.
     mutating func restore(_ key: [UInt8], of id: LeaseID) {
         leaseOfKey[Self.shard(of: key)][key] = id == .none ? nil : id
     }

@@ -2,19 +2,21 @@ internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A snapshot of the index entries for a range's results in key order, from which any thread can build the response. It
-/// costs only a few references for each leaf, because the index copies a shared leaf before changing it.
+/// An immutable copy of the index entries for a range's results, in key order. Any thread can build the response from
+/// it. The copy costs only a few references for each index leaf, because leaves are copy-on-write.
 struct PlannedResults: Sendable {
     fileprivate enum Source {
-        /// The run's records are the newest revisions, or tombstones. Their rows are in the file, or not needed.
+        /// Consecutive index records that can be used as they are: each is its key's newest revision, or a tombstone.
+        /// Their rows are in the backend's file, or are not needed.
         case records
-        /// The run is one result, whose row is in the file at this revision.
+        /// One result, whose row is in the backend's file at this revision.
         case file(Revision)
-        /// The run is one result, whose uncommitted row consists of these elements of `pieces`.
+        /// One result, whose row is not committed yet. Its bytes are these elements of `pieces`.
         case buffered(Range<Int>)
-        /// The run is one result, which is already encoded at these offsets of `prepared`.
+        /// One result, which is already encoded at these offsets of `prepared`.
         case prepared(Range<Int>)
-        /// The run is one result of this many bytes. Only its size is known, because it does not fit in the first part.
+        /// One result of this many bytes. Only its size is kept, because it does not fit in the first part of the
+        /// response.
         case measured(Int)
     }
 
@@ -31,14 +33,14 @@ struct PlannedResults: Sendable {
 
     fileprivate var leaves: [(keys: KeyBlock, records: [KeyRecord])] = []
     fileprivate var runs: [Run] = []
-    /// The encoded results that another thread could not read, and that were therefore copied during planning.
+    /// Results that only the store's thread can read, and that it has therefore encoded in advance.
     fileprivate var prepared: [UInt8] = []
-    /// The shared slices of those rows that are still in the write buffer, waiting for a checkpoint.
+    /// The bytes of the results' rows that are not committed yet, as slices that share the backend's write buffer.
     fileprivate var pieces: [ArraySlice<UInt8>] = []
     /// The encoded size of the results in `prepared` and `pieces`.
     fileprivate(set) var heldBytes: Int = 0
-    /// The encoded fields that follow the results: `more` and `count`. For a range that needs no plan, the tail also
-    /// holds the results.
+    /// The encoded fields that follow the results: `more` and `count`. For a read of a single key, this also holds the
+    /// result.
     fileprivate(set) var tail: [UInt8] = []
     fileprivate let keysOnly: Bool
     fileprivate var plainCount: Int = 0
@@ -52,10 +54,11 @@ struct PlannedResults: Sendable {
         end = walk
     }
 
-    /// The work that is left for the thread that completes the plan, measured in rows.
+    /// The work that is left for the thread that builds the response, measured in rows to read.
     var work: Int { keysOnly ? (plainCount + Self.namesPerRow - 1) / Self.namesPerRow : plainCount }
 
-    /// Looks up the results' rows in the file, and returns the encoded size of the results and the tail. May block.
+    /// Looks up the results' rows in the file, and returns the encoded size of the results plus the fields that follow
+    /// them. May block.
     /// - Parameter capacity: how many more bytes of rows `rows` may keep. It is reduced by the rows that are kept.
     func measure(_ rows: inout StoredRows, capacity: inout Int) throws(BackendError) -> Int {
         var bytes = tail.count
@@ -88,9 +91,9 @@ struct PlannedResults: Sendable {
         return bytes
     }
 
-    /// Appends results as long as `out` stays within `limit`, followed by the tail if all of them fit.
-    /// - Parameter row: the position in `rows` of the first row; it is advanced.
-    /// - Returns: the walk before the first result that is left out; nil if none is.
+    /// Appends results as long as `out` stays within `limit`. If all fit, it also appends `more` and `count`.
+    /// - Parameter row: the index in `rows` of the next row to append; it is advanced.
+    /// - Returns: the state from which to resume at the first result that did not fit; nil if all fit.
     func append(_ rows: StoredRows, from row: inout Int, limit: Int, to out: inout [UInt8]) -> RangeWalk? {
         var sent: Int = 0
         func appendRow() -> Bool {
@@ -129,8 +132,8 @@ struct PlannedResults: Sendable {
 
     private func size(of row: Range<Int>) -> Int { row.reduce(0) { $0 + pieces[$1].count } }
 
-    /// Appends the keys-only results of a run as long as `out` stays within `limit`.
-    /// - Returns: the first slot that is left out, or nil if all fit.
+    /// Appends the keys of `run`, a span of one index leaf, as keys-only results while `out` stays within `limit`.
+    /// - Returns: the position in the leaf of the first key that is left out, or nil if all fit.
     private func appendNames(_ run: Run, limit: Int, _ sent: inout Int, to out: inout [UInt8]) -> Int? {
         let (keys, records) = leaves[run.leaf]
         let bytes: [UInt8] = keys.bytes
@@ -190,10 +193,12 @@ extension KeyRecord {
 }
 
 extension KeyValueStore {
-    /// Plans the next results of a range that is neither sorted nor filtered, as far as the budget allows.
+    /// Collects the index entries for the next results of a range, so that another thread can read their rows. It stops
+    /// when `budget` is spent. The range must be neither sorted nor filtered.
     /// - Parameters:
     ///   - most: the maximum number of results.
-    ///   - capacity: the bytes of uncommitted rows that the plan may hold. Further such rows are only measured.
+    ///   - capacity: the bytes of uncommitted rows that the result may hold. Of further such rows it keeps only the
+    ///     size.
     func planResults(
         _ command: RangeCommand, in request: [UInt8], from walk: RangeWalk, most: Int = .max, capacity: Int,
         _ budget: inout ReadBudget
@@ -226,8 +231,8 @@ extension KeyValueStore {
         return plan
     }
 
-    /// Adds keys of a leaf to the plan until `left` results are found. The last run ends after the last key that was
-    /// visited.
+    /// Adds the keys at `slots` of an index leaf to `plan`, until `left` results are found. Afterwards the last element
+    /// of `plan.runs` ends just after the last visited key.
     private func add(
         _ leaf: Int, _ slots: Range<Int>, to plan: inout PlannedResults, _ command: RangeCommand, _ left: inout Int,
         capacity: Int, _ budget: inout ReadBudget
@@ -290,8 +295,8 @@ extension KeyValueStore {
             budget.copy(0)
             return .measured(Wire.bytesFieldSize(2, try size(ofRow: row)))
         } else if let size = backend.shareRow(row, to: &plan.pieces) {
-            // Charge the budget for a copy although the row is shared, because a brief plan is completed on an event
-            // loop.
+            // The row is not copied here, but charge `budget` for a copy anyway. A short response is built on a network
+            // event loop, which then makes that copy.
             budget.copy(size)
             plan.heldBytes += Wire.bytesFieldSize(2, size)
             return .buffered(firstPiece..<plan.pieces.count)

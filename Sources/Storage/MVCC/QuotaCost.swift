@@ -11,9 +11,10 @@ public enum QuotaCost {
         rowOverhead + command.key.count + command.value.count
     }
 
-    /// The cost of the branch that costs more; deletes and ranges are free.
+    /// Returns the bytes by which a transaction may grow the file: those of its more expensive branch. Deletes and
+    /// ranges are free.
     public static func txn(_ command: TxnCommand) -> Int {
-        // Nested transactions follow the transaction that contains them.
+        // Go backwards, because a nested transaction comes after the one that contains it and its cost is needed first.
         var costs = [Int](repeating: 0, count: command.txns.count)
         for index in command.txns.indices.reversed() {
             let txn = command.txns[index]
@@ -33,7 +34,8 @@ public enum QuotaCost {
         }
     }
 
-    /// Whether a request fits into the quota beside `size` live bytes; a quota of 0 or less means no limit.
+    /// Whether a request that adds `cost` bytes fits into the quota when `size` bytes are in use. A quota of 0 or less
+    /// means no limit.
     public static func isAvailable(_ cost: Int, size: Int, quota: Int64) -> Bool {
         assert(cost >= 0 && size >= 0, "\(cost) bytes beside \(size)")
         return quota <= 0 || Int64(size) + Int64(cost) < quota

@@ -2,18 +2,19 @@ internal import Base
 internal import MartletBackend
 public import MartletEtcdProto
 
-/// A prepared read that lacks only the rows in the backend's file. It stands for the response to a range or to a
-/// transaction of ranges, or for a part of a stream or of a long response. Any thread can complete it with
-/// ``read(limit:)`` from the version of the file that the plan holds, so that page faults, copies and encoding delay
-/// nothing else.
+/// A read whose index look-ups are done, and that lacks only the rows in the backend's file. Any thread can complete it
+/// with ``read(limit:)``, so that page faults, copies and encoding do not delay the store's thread. It produces the
+/// response to a range or to a transaction of ranges, or one part of a streamed or long response.
 public final class RangePlan: Sendable {
     private let version: StoredVersion
     private let header: ResponseHeader
-    /// The planned results of each range in the response.
+    /// The index entries of the results, with one element for each range in the response.
     private let sections: [PlannedResults]
-    /// The position from which the store reads the same results itself, if ``read(limit:)`` returns nil.
+    /// The position at which this read begins. If ``read(limit:)`` returns nil, the store repeats the read from there
+    /// on its own thread.
     public let beginning: RangeCursor
-    /// A token by which the member counts its live plans. The response's history is kept by the pin of ``beginning``.
+    /// A token by which the member counts the `RangePlan` objects that are alive. A separate token, in ``beginning``,
+    /// keeps compactions from removing the response's rows.
     public let pin: RevisionPin
 
     fileprivate init(
@@ -26,16 +27,17 @@ public final class RangePlan: Sendable {
         pin = RevisionPin(cursor.revision)
     }
 
-    /// Whether the plan is a transaction with no more rows than the member would read in a slice. Waking a thread for
-    /// such a plan costs more than reading the rows.
+    /// Whether this read is a transaction with few rows, at most half of `KeyValueStore.readSlice`. Waking another
+    /// thread for it would cost more than reading the rows.
     public var isBrief: Bool {
         beginning.range == nil && sections.reduce(0) { $0 + $1.work } <= KeyValueStore.readSlice / 2
     }
 
-    /// Reads the rows, and returns the encoded response or part with the cursor for what follows. May block.
+    /// Reads the rows from the file. Returns the encoded response, or a part of it, and a cursor for any remainder. May
+    /// block.
     /// - Parameter limit: the most bytes of results to return. The remaining results continue in parts.
-    /// - Returns: nil if a part's first row exceeds `limit`, or if a row cannot be read. The store reads such a part
-    ///   itself, and reports damage.
+    /// - Returns: nil if a part's first row exceeds `limit`, or if a row cannot be read. The store must then repeat the
+    ///   read on its own thread, where any damage is reported.
     public func read(limit: Int) -> (bytes: [UInt8], next: RangeCursor?)? {
         var rows = StoredRows(in: version)
         var capacity = limit
@@ -73,7 +75,8 @@ public final class RangePlan: Sendable {
         -> RangeCursor?
     {
         var response: ResponseParts = beginning.response
-        // In a transaction the first part is the transaction itself, whose header is the whole response's.
+        // In a transaction, `response.parts` has one extra element at its start for the `TxnResponse` itself. Only that
+        // element gets the full header.
         let first: Int = response.parts.count - sections.count
         let inner: ResponseHeader = first == 0 ? header : ResponseHeader(revision: header.revision)
         if first > 0 { response.endPart(at: 0, nil) }
@@ -99,17 +102,17 @@ public final class RangePlan: Sendable {
 }
 
 extension RangeCommand {
-    /// Whether the results are unfiltered and in key order, so that they can be planned. The sort target `value` is
-    /// excluded, because its keys-only results include leases, which the index lacks.
+    /// Whether the results are unfiltered and in key order, so that another thread can build them from index entries.
+    /// The sort target `value` is excluded, because its keys-only results include leases, which the index lacks.
     fileprivate var isInKeyOrder: Bool { !hasFilter && !needsSort && sortTarget != .value }
 
     fileprivate func mayReturn(_ rows: Int) -> Bool { !rangeEnd.isEmpty && !countOnly && resultLimit >= rows }
 }
 
 extension KeyValueStore {
-    /// Plans the whole response to a range.
-    /// - Parameter rows: the fewest rows in the file that are worth a plan.
-    /// - Returns: nil if the range has fewer rows, the budget does not suffice, the range is sorted or filtered, or the
+    /// Does the index look-ups for a range, and returns a read that any thread can complete from the backend's file.
+    /// - Parameter rows: the fewest rows in the file for which another thread is worth using.
+    /// - Returns: nil if the range has fewer rows, `budget` does not suffice, the range is sorted or filtered, or the
     ///   request must be refused.
     public func planRange(
         _ command: RangeCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
@@ -126,8 +129,8 @@ extension KeyValueStore {
         return plan
     }
 
-    /// Plans the whole response to a read-only transaction of ranges. Returns nil in the same cases as `planRange`, and
-    /// also if the transaction compares a range of keys.
+    /// Does the index look-ups for a read-only transaction of ranges, and returns a read that any thread can complete.
+    /// Returns nil in the same cases as `planRange`, and also if the transaction compares a range of keys.
     public func planTxn(
         _ command: TxnCommand, in request: [UInt8], header: ResponseHeader, rows: Int, _ budget: inout ReadBudget
     ) -> RangePlan? {
@@ -159,14 +162,15 @@ extension KeyValueStore {
             let walk: RangeWalk = RangeWalk(command, at: sees)
             guard
                 let section = try? planResults(command, in: beginning.request, from: walk, capacity: capacity, &budget),
-                // A single key's result is in the tail, which cannot be split into parts and so must fit.
+                // The result for a single key is stored in `tail`, which cannot be sent in parts and so must fit in
+                // `capacity`.
                 section.isLast, section.tail.count <= max(capacity, 0) || !command.rangeEnd.isEmpty
             else { return nil }
             capacity -= section.heldBytes + section.tail.count
             sections.append(section)
         }
-        // For a transaction all results count, because even a brief plan pays off: it wakes no thread, and saves the
-        // copy that nests the results.
+        // For a transaction, count all results and not only the rows in the file. A `RangePlan` pays off even for a
+        // short one: it then wakes no thread, and saves copying the results into the `TxnResponse`.
         let isTxn: Bool = beginning.range == nil
         guard !sections.isEmpty, sections.reduce(0, { $0 + (isTxn ? $1.end.admitted : $1.work) }) >= rows else {
             return nil
@@ -174,7 +178,8 @@ extension KeyValueStore {
         return RangePlan(sections, from: beginning, beginning.header, backend.committedVersion)
     }
 
-    /// Plans the part that ``appendPart(from:isHeld:header:_:into:)`` would read.
+    /// Does the index look-ups for the next part of a streamed or long response, and returns a read that any thread can
+    /// complete. It is an alternative to ``appendPart(from:isHeld:header:_:into:)``.
     /// - Returns: nil for a first part, whose rows may have any size, for sorted or filtered results, or if the request
     ///   must be refused.
     public func planPart(
@@ -191,8 +196,9 @@ extension KeyValueStore {
         return RangePlan([section], from: beginning, header, backend.committedVersion)
     }
 
-    /// Restarts a planned read from its beginning as a run that the store performs in slices.
-    /// - Parameter isHeld: whether the required history was kept, regardless of later compactions.
+    /// Restarts a read that a `RangePlan` could not complete. The store performs the returned `ReadRun` in short steps
+    /// on its own thread.
+    /// - Parameter isHeld: whether the caller has kept compactions from removing the rows that the response needs.
     public func beginRange(at cursor: RangeCursor, isHeld: Bool) throws(StoreError) -> ReadRun {
         precondition(cursor.isBeginning, "a part of the response has been sent")
         if !isHeld { _ = try resolve(cursor.revision) }

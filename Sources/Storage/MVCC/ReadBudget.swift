@@ -1,7 +1,7 @@
-/// The work that one slice of reading may still do. A read deducts each key and row that it handles, and pauses when
-/// ``isSpent`` is true, so that a large read does not stall the member.
+/// The work that a read may still do before it must pause, so that a large read does not stall the member. The read
+/// deducts each key and row that it handles, and pauses when ``isSpent`` is true.
 public struct ReadBudget: Sendable {
-    /// The number of visited keys that cost one unit.
+    /// The number of visited index keys that cost one unit of work, which is as much as returning one small result.
     private static let keysPerUnit = 32
 
     /// The number of bytes of one response that are read at a time. The row that crosses this size is still read in
@@ -29,24 +29,24 @@ public struct ReadBudget: Sendable {
 
     public var isSpent: Bool { left <= 0 || responseCapacity < 0 }
 
-    /// Whether `bytes` is too long for one part. A part may reach twice `partSize`, to allow for the row that crosses
-    /// that size.
+    /// Whether `bytes` is too long for one part of a response that is sent in parts. A part may reach twice `partSize`,
+    /// to allow for the row that crosses that size.
     static func overflows(_ bytes: Int, partSize: Int) -> Bool { bytes / 2 > partSize }
 
-    /// The bytes of results to plan for one part: the part size, or what the remaining budget could read if that is
-    /// less.
+    /// The bytes of results to aim for in the next part of a response: `partSize`, or what the remaining budget could
+    /// read if that is less.
     var partBytes: Int { min(partSize, min(max(left, 0) / ReadBudget.keysPerUnit, 1 << 20) << 10) }
 
-    /// Deducts the cost of sharing a leaf of the index with a plan, and of checking `keys` of the leaf's keys.
+    /// Deducts the cost of handing an index leaf to another thread without a copy, and of checking `keys` of its keys.
     mutating func share(keys: Int) { left &-= 4 &+ keys / 8 }
 
-    /// Deducts what was used of another budget.
+    /// Deducts from this budget the work that has been spent from `other`.
     public mutating func use(_ other: ReadBudget) {
         assert(other.left <= other.total, "more is left than there was")
         left &-= other.total &- other.left
     }
 
-    /// Raises what is left to at least `units`, and returns the units that this has added.
+    /// Tops up the remaining budget to at least `units`, and returns the number of units added.
     package mutating func refill(to units: Int) -> Int {
         let missing = units - left / ReadBudget.keysPerUnit
         guard missing > 0 else { return 0 }
@@ -54,7 +54,7 @@ public struct ReadBudget: Sendable {
         return missing
     }
 
-    /// Deducts a visited key.
+    /// Deducts the cost of visiting one key in the index.
     @inline(__always)
     mutating func visit() { left &-= 1 }
 

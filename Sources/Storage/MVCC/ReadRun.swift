@@ -1,33 +1,34 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// The reads of one request, performed in slices between which the store may change. The caller repeats `step` until it
-/// returns true, and then calls `takeResponse` and `takeRest`. All reads see the state at the time the request was
-/// executed, so compactions beyond `revision` must wait until the run ends.
+/// The reads of one request, performed in short steps between which the store may change. The caller repeats `step`
+/// until it returns true, and then calls `takeResponse` and `takeRest`. All reads see the state at the time the request
+/// was executed, so compactions beyond `revision` must wait until the reads are done.
 ///
 /// This is a class because it has 400 bytes: an optional struct would be copied with each response, and few responses
-/// have a run.
+/// need one.
 public final class ReadRun {
     /// The maximum size of a response in bytes, which is the same as etcd's.
     public static let responseLimit = Int(Int32.max)
 
-    /// The bytes that the commands' offsets refer to.
+    /// The encoded request. The decoded operations refer to their keys by offsets into these bytes.
     private let request: [UInt8]
     /// The header of the whole response.
     private let header: ResponseHeader
-    /// The oldest main revision that the run reads.
+    /// The oldest main revision that any of the request's reads needs.
     public private(set) var revision: Int64
     /// The read-only transaction whose compares are still being evaluated, if there is one.
     private var undecided: Undecided?
     private var response: ResponseParts
-    /// The progress of the current part.
+    /// How far the current operation's range has been read.
     private var walk: RangeWalk?
-    /// The end of a long response, which this run only measures and does not keep.
+    /// The end of a response that is too long to keep in memory. Only its size is computed now; it is read again when
+    /// it is sent.
     private var rest: Rest?
     private var message: [UInt8] = []
 
-    /// Continues a range.
-    /// - Parameter response: the part that is already encoded.
+    /// Creates the state for continuing a range read that has paused.
+    /// - Parameter response: the beginning of the response, which is already encoded.
     convenience init(
         _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, _ walk: RangeWalk, response: [UInt8]
     ) {
@@ -37,7 +38,8 @@ public final class ReadRun {
         self.walk = walk
     }
 
-    /// Creates a run for a range that was read to its end, but turned out too long for one part.
+    /// Creates the state for a range that was read to its end, but whose `bytes` are too many to send at once. The
+    /// range is read again in parts.
     convenience init(
         _ request: [UInt8], _ header: ResponseHeader, _ command: RangeCommand, ended walk: RangeWalk, bytes: Int
     ) {
@@ -46,7 +48,7 @@ public final class ReadRun {
         rest = Rest(start: ResponseParts.Position(), partBytes: bytes)
     }
 
-    /// Creates a run that performs the reads listed in `response`.
+    /// Prepares to perform the reads that are listed in `response`.
     /// - Parameter revision: the store's revision when the request was executed.
     init(_ request: [UInt8], _ header: ResponseHeader, keeping revision: Int64, _ response: ResponseParts) {
         self.request = request
@@ -62,7 +64,8 @@ public final class ReadRun {
     private struct Rest {
         var start: ResponseParts.Position
         var bytes: Int = 0
-        /// The size of a part that was dropped as too long; see ``RangeCursor/partBytes``.
+        /// The size of the response's beginning, if that was read but dropped as too long; see
+        /// ``RangeCursor/partBytes``.
         var partBytes: Int = 0
         /// A buffer that receives all fields except the rows while the size is measured.
         var scratch: [UInt8] = []
@@ -93,17 +96,19 @@ public final class ReadRun {
     /// Bytes of the response that are in memory.
     public var byteCount: Int { response.bodies.count + response.orderBytes + message.count }
 
-    /// Whether all of a long response has been measured, so that the next step ends the run without reading.
+    /// Whether the response is too long to keep in memory and its total size is now known. The next `step` then
+    /// finishes without reading.
     public var isMeasured: Bool { rest != nil && response.isRead }
 
-    /// Removes and returns the encoded response, or its first piece. The run must have ended.
+    /// Removes and returns the encoded response, or the first piece of a long one. `step` must have returned true.
     public func takeResponse() -> [UInt8] {
         precondition(undecided == nil && response.isRead, "the response of a run that has not ended")
         defer { message = [] }
         return message
     }
 
-    /// Returns the cursor for the rest of a long response, or nil if there is no rest. The run must have ended.
+    /// Returns a cursor for what follows the first piece of a long response, or nil if nothing does. `step` must have
+    /// returned true.
     public func takeRest() -> RangeCursor? {
         guard let rest = rest.take(), rest.bytes > 0 else { return nil }
         return RangeCursor(
@@ -111,9 +116,10 @@ public final class ReadRun {
             pin: RevisionPin(revision))
     }
 
-    /// Performs the next slice.
-    /// - Parameter kept: the part size of the response. Anything beyond it is only measured; see ``takeRest()``.
-    /// - Returns: whether the run has ended.
+    /// Continues the request's reads until they are done or `budget` is spent.
+    /// - Parameter kept: the bytes of the response to keep in memory. For the remainder only the size is computed; see
+    ///   ``takeRest()``.
+    /// - Returns: whether the reads are done.
     public func step(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int = .max
     ) throws(StoreError) -> Bool {
@@ -147,7 +153,7 @@ public final class ReadRun {
         return try response.join(header, &budget, into: &message)
     }
 
-    /// Performs a slice like `step`, and appends the response to `out` if it is then complete.
+    /// Continues the reads like `step`, and appends the response to `out` if it is then complete.
     /// - Returns: false when there is more to do; nothing is appended then.
     func finish(
         in store: KeyValueStore, _ budget: inout ReadBudget, into out: inout [UInt8]
@@ -171,7 +177,7 @@ public final class ReadRun {
         ahead.add(response, in: request, from: ResponseParts.Position(part: response.ends.count, walk: walk))
     }
 
-    /// The emptied memory of a finished run, for reuse.
+    /// Empties the buffers in which the finished response was built, and returns them for reuse by another request.
     func takeMemory(retaining retained: Int) -> ResponseParts {
         var memory = ResponseParts()
         swap(&memory, &response)
@@ -179,8 +185,8 @@ public final class ReadRun {
         return memory
     }
 
-    /// Reads the response's parts as far as the budget allows, and returns whether all have been read.
-    /// - Parameter measuresRest: whether to continue after `kept` bytes by measuring the remaining results.
+    /// Reads the results of the request's operations until `budget` is spent, and returns whether all have been read.
+    /// - Parameter measuresRest: whether to continue after `kept` bytes to compute the size of the remaining results.
     private func read(
         in store: KeyValueStore, _ budget: inout ReadBudget, keeping kept: Int, measuresRest: Bool
     ) throws(StoreError) -> Bool {

@@ -1,9 +1,9 @@
 internal import Base
 package import MartletEtcdProto
 
-/// The response to one operation, described by its pending reads.
+/// Describes the response to one operation by what must still be read to encode it.
 enum ResponsePart: Sendable {
-    /// A `TxnResponse`: the parts of its operations follow, up to `end`.
+    /// A `TxnResponse`. The responses to its operations follow it in `ResponseParts.parts`, up to index `end`.
     case txn(succeeded: Bool, end: Int)
     /// A `RangeResponse`. The read sees all changes through `sees`, and its header reports `revision`.
     case range(RangeCommand, sees: Revision, revision: Int64)
@@ -12,7 +12,8 @@ enum ResponsePart: Sendable {
     /// An operation without a request; as in etcd the response is an empty `ResponseOp`.
     case empty
 
-    /// The range whose keys the part returns, and the revision that it sees.
+    /// The key range that must be read for this response, and the revision at which to read it. For a deletion these
+    /// are the previous values.
     var walkedRange: (command: RangeCommand, sees: Revision)? {
         switch self {
         case .range(let command, let sees, _): return (command, sees)
@@ -37,31 +38,31 @@ enum ResponsePart: Sendable {
     }
 }
 
-/// The responses of a transaction: first read one after the other, then nested into one message. Both steps can be
-/// divided into slices anywhere.
+/// Builds a transaction's response from the responses to its operations, called parts. The parts are first read one
+/// after the other, and then nested into one message. Both phases can pause at any point.
 struct ResponseParts: Sendable {
-    /// A place in the response, between two fields of a part.
+    /// A position in a response: the index of an operation, and a point between two protobuf fields of its result.
     struct Position: Sendable {
         var part: Int = 0
-        /// The progress within the part's range, or nil before the part has begun.
+        /// How far the operation's range has been read, or nil before the operation has begun.
         var walk: RangeWalk?
     }
 
-    /// The parts in message order. The first one stands for the whole response.
+    /// The responses to the operations, in message order. The first element stands for the whole response.
     var parts: [ResponsePart] = []
     /// The encoded parts, one after the other; a `TxnResponse` itself takes no bytes.
     var bodies: [UInt8] = []
-    /// The end offset in `bodies` of each part that has been read. For a part that was only measured, the offset lies
-    /// beyond `bodies`.
+    /// The end offset in `bodies` of each operation's response that has been read. If only the size of a response was
+    /// computed, its offset lies beyond the end of `bodies`.
     var ends: [Int] = []
-    /// The walk of each sorted range, keyed by part and rewound to its first result, so that reading the part again
-    /// needs no second sort.
+    /// The sorted results of each range that needs sorting, keyed by its index in `parts` and rewound to the first
+    /// result. Reading the range again then needs no second sort.
     private(set) var orders: [Int: RangeWalk] = [:]
     /// The encoded size of each part, including nested parts. The array is empty until all parts have been read.
     private var sizes: [Int] = []
-    /// Number of parts already in the message.
+    /// The number of `parts` that `join` has completely copied into the final message.
     private var joined = 0
-    /// Bytes of the next part already in the message.
+    /// The bytes of `parts[joined]` that `join` has copied into the final message so far.
     private var copied = 0
 
     /// Maximum number of bytes copied in one step.
@@ -69,13 +70,13 @@ struct ResponseParts: Sendable {
 
     var isRead: Bool { ends.count == parts.count }
 
-    /// Bytes that ``orders`` take.
+    /// The memory, in bytes, that is kept to remember the order of sorted results.
     var orderBytes: Int {
         orders.values.reduce(0) { $0 + ($1.sorter?.order.count ?? 0) * MemoryLayout<Revision>.stride }
     }
 
-    /// Records that the next part has been read, and ends at offset `end`.
-    /// - Parameter walk: the part's walk, if it has one.
+    /// Records that the next operation's response has been read, and that it ends at offset `end` of `bodies`.
+    /// - Parameter walk: the final state of the operation's range read, if it had one.
     mutating func endPart(at end: Int, _ walk: consuming RangeWalk?) {
         if walk?.sorter != nil {
             walk?.sorter?.sent = 0
@@ -131,8 +132,8 @@ struct ResponseParts: Sendable {
         return out
     }
 
-    /// Returns the header of a transaction's part: `header` for the outermost, and an empty one for a nested
-    /// transaction.
+    /// Returns the header for the `TxnResponse` at index `part`: `header` for the outermost transaction, and an empty
+    /// one for a nested transaction.
     private func header(of part: Int, _ header: ResponseHeader) -> ResponseHeader {
         part == 0 ? header : ResponseHeader(revision: 0)
     }
@@ -187,13 +188,14 @@ struct ResponseParts: Sendable {
 }
 
 extension KeyValueStore {
-    /// Appends the next fields of one operation's response, as far as the budget allows.
+    /// Appends the next fields of one operation's response, until `budget` is spent.
     /// - Parameters:
-    ///   - header: the response's header if the part is the whole response; otherwise nil.
-    ///   - walk: nil before the part has begun. It stays nil if the part returns no range of keys.
-    ///   - order: the part's entry in ``ResponseParts/orders``.
-    ///   - isMeasured: whether the walk adds up the rows' bytes instead of appending them.
-    /// - Returns: whether the part is complete.
+    ///   - header: the response's header if `part` is the whole response; otherwise nil.
+    ///   - walk: how far the operation's range has been read; nil at first. It stays nil if the operation returns no
+    ///     range of keys.
+    ///   - order: the results of an earlier sort of this range, from ``ResponseParts/orders``.
+    ///   - isMeasured: whether to add up the rows' sizes in `walk` instead of appending them.
+    /// - Returns: whether the operation's response is complete.
     func appendNext(
         of part: ResponsePart, header: ResponseHeader?, _ walk: inout RangeWalk?, order: RangeWalk? = nil,
         isMeasured: Bool = false, in request: [UInt8], _ budget: inout ReadBudget, into out: inout [UInt8]

@@ -16,11 +16,12 @@ struct SortedItem: Sendable {
     var hasWholeValue = true
 }
 
-/// Finds the first `limit` results of an order with a heap. Each step takes O(log n), so the work can be divided into
-/// slices anywhere, and at most `limit` results are kept.
+/// Sorts a range's results with a heap, and keeps only the first `limit` of them. Each call takes O(log n), so the sort
+/// can pause between any two calls.
 struct ResultSorter: Sendable {
     let limit: Int
-    /// A heap with the last result of the order at its root, followed by the results in their final positions.
+    /// The results being sorted. The first `heapCount` form a heap whose root sorts last; the others are already in
+    /// their final positions.
     private(set) var items: [SortedItem] = []
     private var heapCount = 0
     /// The rows of the results in their order, once all are placed. `items` is empty then.

@@ -25,7 +25,8 @@ package struct RevisionHistory: Sendable {
 
     /// The newest entries of each key; not empty while in use. Slot 0 means "no history" and is never used.
     private var slots = SlotTable()
-    /// The older entries of keys that have more than one array of them, by slot, in full chunks with the oldest first.
+    /// The older revisions of keys that have more than `chunkEntries` of them, keyed by the key's slot number. They are
+    /// stored in full arrays of that size, oldest first.
     private var older: [UInt32: [[Entry]]] = [:]
     private var free = FreeSlots()
     package init() {}
@@ -69,7 +70,7 @@ package struct RevisionHistory: Sendable {
     }
 
     private func chunks(before slot: UInt32) -> [[Entry]] {
-        // Most slots are short, so this avoids a dictionary lookup in most cases.
+        // Few keys have enough revisions to appear in `older`, so this usually avoids a dictionary lookup.
         if older.isEmpty || slots[slot].count == 0 { return [] }
         return older[slot] ?? []
     }
@@ -122,7 +123,7 @@ package struct RevisionHistory: Sendable {
         return (drop(from: slot, before: newest, keeping: kept), kept)
     }
 
-    /// Drops everything of a slot. O(chunks).
+    /// Drops all revisions that are stored in `slot`, and makes the slot reusable. O(arrays of revisions in the slot).
     package mutating func release(_ slot: UInt32) {
         guard slot != 0 else { return }
         precondition(slots[slot].count > 0, "history \(slot) is released twice")
@@ -239,8 +240,8 @@ package struct RevisionHistory: Sendable {
     }
 }
 
-/// The table of history slots, stored in pieces because growing a single array would sometimes copy millions of slots
-/// in one step.
+/// A table with one slot for each key that has older revisions. It is stored in pieces, because growing a single array
+/// would sometimes copy millions of slots at once.
 private struct SlotTable: Sendable {
     private static let pieceBits: UInt32 = 10
 
@@ -266,9 +267,10 @@ private struct SlotTable: Sendable {
 
 /// A stack of free slot numbers, stored in pieces so that growing it never copies millions of them in one step.
 private struct FreeSlots: Sendable {
-    /// The number of slots in a piece, which makes a piece 1 KiB. glibc collects small freed blocks and sorts them when
-    /// a block of 1 KiB or more is allocated. A compaction that frees the entries of many keys allocates nothing else,
-    /// so with larger pieces glibc would sort thousands of blocks at once, which takes most of a millisecond.
+    /// The number of free slot numbers in each array of `pieces`, chosen so that an array takes 1 KiB. glibc collects
+    /// small freed blocks, and sorts them when a block of 1 KiB or more is allocated. A compaction frees many small
+    /// blocks and allocates only these arrays. With larger arrays glibc would sort thousands of blocks at once, which
+    /// takes most of a millisecond.
     private static let pieceEntries = 256
 
     private var pieces: [[UInt32]] = []

@@ -1,9 +1,9 @@
 internal import Base
 internal import MartletBackend
 
-/// The size and prefix of each row, recorded for the ``SpaceLedger`` while the file is opened, so that the file is read
-/// only once. The ledger itself cannot be built in that pass, because the revision of the last compaction is stored
-/// after the rows.
+/// The size and key prefix of each row, recorded while the backend's file is opened. The space usage by prefix
+/// (``SpaceLedger``) is computed from them without a second read of the file. It cannot be computed during the first
+/// read, because the revision of the last compaction is stored after the rows.
 package struct RowSizes: Sendable {
     struct Row {
         let main: Int64
@@ -28,7 +28,7 @@ package struct RowSizes: Sendable {
     /// - Parameter former: the key's newest row of an earlier main revision.
     mutating func add(_ row: RowKey, key: RawSpan, bytes: Int, created: Int64, former: RowKey?) {
         let prefix: [UInt8] = SpaceLedger.prefix(of: key)
-        // All prefixes beyond the ledger's account limit share the number of the first such prefix.
+        // Only `accountLimit` prefixes are tracked separately. All further prefixes share one number.
         let number: UInt32 = prefixNumbers[prefix] ?? UInt32(min(prefixes.count, SpaceLedger.accountLimit))
         if number == prefixes.count {
             prefixNumbers[prefix] = number

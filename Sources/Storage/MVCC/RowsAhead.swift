@@ -2,8 +2,9 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A prediction of the rows in the backend's file that the next slice of a read will need, in the order of the read.
-/// The prediction uses only the index, so that the rows can be prefetched. A wrong prediction costs only speed.
+/// Predicts which rows of the backend's file a read will need before it next pauses, so that they can be prefetched.
+/// The prediction uses only the index, and lists the rows in the order of the read. A wrong prediction costs only
+/// speed.
 package struct RowsAhead {
     package private(set) var rows: [Revision] = []
     private let store: KeyValueStore
@@ -11,7 +12,7 @@ package struct RowsAhead {
     private var budget: ReadBudget
 
     /// Creates an empty prediction.
-    /// - Parameter units: the size of the next slice, in units of `ReadBudget`.
+    /// - Parameter units: the work that the read may do before it next pauses, in units of `ReadBudget`.
     package init(in store: KeyValueStore, units: Int) {
         self.store = store
         firstBuffered = store.backend.firstBufferedRow ?? .end(of: .max)

@@ -1,17 +1,17 @@
 internal import Base
 internal import MartletEtcdProto
 
-/// An account of how many bytes of the store's rows each key prefix uses, and how many bytes a compaction would free.
-/// The ledger is derived by scanning the rows (``KeyValueStore/scanRows(limit:isFetched:)``), so all members arrive
-/// at the same sums. Only the marks, from which each prefix's growth counts, are stored in the backend.
+/// Counts how many bytes of the store's rows each key prefix uses, and how many bytes a compaction would free. The sums
+/// are derived by scanning the rows (``KeyValueStore/scanRows(limit:isFetched:)``), so all members arrive at the same
+/// ones. The backend stores only each prefix's mark: the baseline from which its growth counts.
 package struct SpaceLedger: Sendable {
     /// The space that the rows of one key prefix use, including their history.
     package struct Account: Sendable, Equatable {
         package var bytes: Int = 0
-        /// The lowest value of `bytes` since ``SpaceLedger/mark(above:of:)``. The account's growth counts from this
-        /// mark.
+        /// The baseline from which the prefix's growth counts: the lowest value of `bytes` since the store reached its
+        /// quota (``SpaceLedger/mark(above:of:)``).
         var lowest: Int = 0
-        /// The lowest value of `bytes` since the ledger's first scan of the rows was complete.
+        /// The lowest value of `bytes` since all rows of the store were first counted.
         var scanned: Int = 0
 
         package var growth: Int { bytes - lowest }
@@ -39,23 +39,26 @@ package struct SpaceLedger: Sendable {
     private var history: [(revision: Int64, bytes: Int)] = []
     /// The bytes of the tombstones at the newest revision. Only a compaction at a later revision frees them.
     private var tombstones: (revision: Int64, bytes: Int) = (0, 0)
-    /// The bytes that each prefix has added, grouped by when they were added. The key is the rounded distance of the
-    /// rows' revision from `start`.
+    /// The bytes that each key prefix has added, grouped by when they were added. The outer dictionary's key is the
+    /// rows' revision minus `start`, rounded.
     private var additions: [Int64: [[UInt8]?: Int]] = [:]
     /// The store's revision when the scan of its rows began.
     var start: Int64?
-    /// The scanned rows, in order, for which the size of the row that they replaced is not yet added to `history`.
+    /// The counted rows, in order, whose predecessor (the key's `former` row) has not been measured yet. That size is
+    /// added to `history`, because a compaction can free it.
     var unmeasured: ArraySlice<(revision: Int64, former: Revision?, tombstone: Int)> = []
     private let stepBytes: Int
     /// The first row that is not counted yet.
     var next: Revision = .zero
-    /// Whether the scan has reached the newest row once. From then on it lags by one slice at most.
+    /// Whether the counting of rows has caught up with the newest row at least once. From then on it lags by at most
+    /// one call of `scanRows`.
     package private(set) var isComplete: Bool = false
     package private(set) var bytes: Int = 0
-    /// Whether ``Account/growth`` counts from a mark.
+    /// Whether the baselines from which ``Account/growth`` counts have been set, as they are when the store reaches its
+    /// quota.
     package var isMarked: Bool = false
 
-    /// Creates an empty ledger.
+    /// Creates the space accounting for a store whose rows have not been counted yet.
     /// - Parameter stepBytes: the granularity, in bytes, with which ``compaction(freeing:through:)`` chooses a
     ///   revision.
     package init(stepBytes: Int) { self.stepBytes = stepBytes }
@@ -78,8 +81,9 @@ package struct SpaceLedger: Sendable {
 
     package func account(of prefix: [UInt8]) -> Account { accounts[prefix] ?? others }
 
-    /// The prefix that has grown most since the first scan was complete, or the largest if none has grown by a fiftieth
-    /// of the store. A nil `prefix` stands for all prefixes without an account of their own. O(accounts).
+    /// The key prefix that has grown most since all rows were first counted. If none has grown by a fiftieth of the
+    /// store, it is the largest prefix. A nil `prefix` stands for all prefixes that are not tracked separately.
+    /// O(prefixes).
     package var fastestGrowingPrefix: (prefix: [UInt8]?, bytes: Int) {
         func rank(_ account: Account) -> (Int, Int) {
             let growth: Int = account.bytes - account.scanned
@@ -93,8 +97,8 @@ package struct SpaceLedger: Sendable {
         return (own.key, own.value.bytes)
     }
 
-    /// Sets the marks, so that the growth of all accounts counts from the point where the store reached its quota.
-    /// Bytes that are already above the quota are charged to the prefixes that added the newest rows. O(accounts).
+    /// Sets each key prefix's baseline, so that its growth counts from the point where the store reached its quota.
+    /// Bytes that are already above the quota count as growth of the prefixes that added the newest rows. O(prefixes).
     /// - Parameters:
     ///   - excess: the bytes in use above the quota.
     ///   - used: all bytes in use.
@@ -116,7 +120,8 @@ package struct SpaceLedger: Sendable {
         isMarked = true
     }
 
-    /// The record of the mark from which each account's growth counts. Format: docs/formats/backend.md. O(accounts).
+    /// The baseline from which each key prefix's growth counts, encoded for the backend. Format:
+    /// docs/formats/backend.md. O(prefixes).
     package var encodedMarks: [UInt8] {
         var record: [UInt8] = []
         Wire.appendVarintField(2, UInt64(others.lowest), to: &record)
@@ -127,8 +132,9 @@ package struct SpaceLedger: Sendable {
         return record
     }
 
-    /// Takes recorded marks in place of those that were derived from the rows, unless they imply too much growth.
-    /// - Parameter limit: the most that all accounts can have grown since the marks were set.
+    /// Replaces the baselines from which the prefixes' growth counts with those in `record`, a stored `encodedMarks`.
+    /// Does nothing if the stored baselines imply too much growth.
+    /// - Parameter limit: the most that all prefixes together can have grown since the baselines were set.
     package mutating func restoreMarks(from record: [UInt8], limit: Int) {
         var cursor = WireCursor(record.indices)
         var prefix: [UInt8]?
@@ -148,7 +154,7 @@ package struct SpaceLedger: Sendable {
         for (prefix, account) in accounts { accounts[prefix] = marked(account, prefix) }
     }
 
-    /// Records that the scan has reached the newest row.
+    /// Records that all rows up to the newest have been counted.
     mutating func complete() {
         if !isComplete { changeAll { $0.scanned = $0.bytes } }
         isComplete = true
@@ -162,8 +168,8 @@ package struct SpaceLedger: Sendable {
     /// Counts a row whose bytes have been in the store since `revision`.
     mutating func add(_ count: Int, to prefix: [UInt8], since revision: Int64) {
         add(count, to: prefix)
-        // The distance is rounded to five significant bits, which keeps `additions` small however many revisions there
-        // are.
+        // Round the revision's distance from `start` to five significant bits. That keeps `additions` small however
+        // many revisions there are.
         let distance: Int64 = revision - (start ?? 0)
         let dropped: Int = max(0, 59 - distance.magnitude.leadingZeroBitCount)
         let name: [UInt8]? = accounts[prefix] == nil ? nil : prefix
@@ -180,7 +186,8 @@ package struct SpaceLedger: Sendable {
             accounts.remove(at: place)
             for step in additions.values.indices { additions.values[step][prefix] = nil }
         } else if others.bytes == 0, accounts.count < Self.accountLimit {
-            // No account is opened while the shared one has rows: some of them may belong to this prefix.
+            // Start tracking this prefix separately only if `others`, the total of all untracked prefixes, is zero.
+            // Otherwise some of this prefix's rows may already be counted there.
             accounts[prefix] = Account(bytes: change)
         } else {
             others.add(change)
@@ -210,7 +217,8 @@ package struct SpaceLedger: Sendable {
         if tombstones.revision < revision { tombstones.bytes = 0 }
     }
 
-    /// The oldest compaction that frees the wanted bytes, or else the one that frees most. O(history / step).
+    /// Returns the oldest revision at which a compaction frees `wanted` bytes, and the bytes that it frees. If there is
+    /// none, returns the revision that frees most. O(history / step).
     /// - Parameter newest: the last revision that may be compacted.
     package func compaction(freeing wanted: Int, through newest: Int64) -> (revision: Int64, bytes: Int)? {
         var found: (revision: Int64, bytes: Int)?

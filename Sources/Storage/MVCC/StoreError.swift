@@ -12,8 +12,8 @@ public enum StoreError: Error, Equatable, Sendable, CustomStringConvertible {
     /// Whether a damaged page is the cause.
     package var isDamage: Bool { if case .backend(.damaged) = self { true } else { false } }
 
-    /// This error as it is reported for a read that only fills in a response. A damaged page then concerns the client
-    /// alone, because the changes of its request have already been made.
+    /// The error to report if this one occurred while reading the results of a request. The request's changes have
+    /// already been made by then, so a damaged page becomes an error for the client alone.
     var inResponse: StoreError { isDamage ? .rejected(.damagedPage) : self }
 
     public var description: String {

@@ -2,7 +2,7 @@ public import MartletBackend
 internal import MartletEtcdProto
 
 extension StoredVersion {
-    /// The hash as an encoded `HashResponse`.
+    /// Hashes this version of the backend's file, and returns the result as an encoded `HashResponse`.
     public func hashResponse(_ header: ResponseHeader) throws(BackendError) -> [UInt8] {
         let hash = try hash()
         var out: [UInt8] = []

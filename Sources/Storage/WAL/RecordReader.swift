@@ -87,8 +87,9 @@ package struct RecordReader {
                     if error.isRepairable, try isRecordIntact() { throw .wrongLength(file: fileName, offset: offset) }
                     throw error
                 }
-                // A zero length word followed by an intact record is damage, unless the word ends a sector: a crash can
-                // lose one sector and keep the next, but cannot lose part of a sector.
+                // A zero in the frame's 8-byte length field normally ends the log. If an intact record follows, it is
+                // damage instead, unless the field ends a disk sector. A crash can lose one sector and keep the next,
+                // but cannot lose part of a sector.
                 if (offset + 8) % RecordReader.sector != 0, try isRecordIntact() {
                     throw .wrongLength(file: fileName, offset: offset)
                 }
@@ -185,9 +186,8 @@ package struct RecordReader {
         return false
     }
 
-    /// Whether the frame at `offset` is complete and has a valid checksum when its length is taken from the record's
-    /// fields instead of the length word. The checksum does not cover the length word, and a damaged word must not be
-    /// mistaken for the end of the log.
+    /// Whether the record at `offset` is complete and has a valid checksum, judged without the frame's 8-byte length
+    /// prefix. No checksum covers that prefix, and damage to it must not be mistaken for the end of the log.
     private mutating func isRecordIntact() throws(WALError) -> Bool {
         let available = min(RecordReader.maxHeadBytes, size - offset)
         try load(available)

@@ -4,13 +4,13 @@ internal import Synchronization
 /// Holds purged WAL segments open after they are unlinked, so that their blocks can be freed gradually with
 /// `freeStep()`. Any thread may use it.
 ///
-/// A file system frees all of a file's blocks at the last `close`. If it also discards them, a whole segment keeps the
-/// device busy for some tens of milliseconds, and the WAL's syncs have to wait.
+/// A file system frees all of a file's blocks at the last `close`. If it also discards (trims) the blocks, freeing a
+/// whole segment keeps the device busy for some tens of milliseconds, and the WAL's syncs have to wait.
 package final class RemovedSegments: Sendable {
-    /// The pause between two calls of `freeStep()`. With etcd's segment size, the steps free 80 MB a second.
+    /// The pause between two calls of `freeStep()`. With etcd's segment size, the calls free 80 MB a second.
     package static let pause: Duration = .milliseconds(50)
-    /// The most segments that wait to be freed. Any further segment is freed at once, because the log then grows faster
-    /// than the steps free space, or the thread that runs them hangs.
+    /// The most purged segments that wait to be freed gradually. Any further segment is freed at once: the log is then
+    /// growing faster than `freeStep()` frees space, or the thread that calls it hangs.
     private static let limit: Int = 4
 
     private let stepBytes: Int64

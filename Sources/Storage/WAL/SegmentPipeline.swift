@@ -9,12 +9,12 @@ public final class SegmentPipeline: Sendable {
     private struct State {
         var ready: PreparedSegment?
         /// The number of segments allocated so far. Their names alternate between 0.tmp and 1.tmp, so that a new
-        /// segment never replaces the one that a cut is using.
+        /// segment never replaces the one that the log is just switching to.
         var made = 0
         var closed = false
     }
 
-    /// The purged segments whose blocks are not freed yet. On a full disk they are freed before anything else.
+    /// The purged segments whose disk blocks are still allocated. On a full disk these blocks are freed first.
     package let removed: RemovedSegments
     private let disk: any Disk
     private let directory: String
@@ -35,8 +35,8 @@ public final class SegmentPipeline: Sendable {
         removed = RemovedSegments(segmentSize: size)
     }
 
-    /// Allocates a segment unless one is ready: a file of zeros of the segment's size, with its blocks reserved. A cut
-    /// during the call waits for it.
+    /// Allocates the next segment, unless one is ready: a file of zeros with all its blocks reserved. If the log needs
+    /// a new segment during the call, it waits.
     public func prepare() throws(DiskError) {
         try state.withLock { state throws(DiskError) in
             if state.closed { return }
@@ -51,9 +51,9 @@ public final class SegmentPipeline: Sendable {
 
     func markOverdue() { overdue.store(true, ordering: .relaxed) }
 
-    /// Frees space on a full disk without setting `isOverdue`: the purged segments if there are any, or else half of
-    /// the prepared segment. The other half stays in reserve for deletions and compactions, so the disk does not count
-    /// as full. The next cut needs the whole segment again.
+    /// Frees space on a full disk without setting `isOverdue`. It frees the purged segments if there are any, or else
+    /// half of the preallocated next segment. The other half stays in reserve for deletions and compactions, so the
+    /// disk does not count as full. The segment must grow back before the log can switch to it.
     /// - Returns: false if there was nothing to free.
     package func releaseSpareSpace() -> Bool {
         if removed.freeAll() { return true }
@@ -66,15 +66,16 @@ public final class SegmentPipeline: Sendable {
         }
     }
 
-    /// Frees the space of one segment on a full disk: the prepared segment, or else the oldest one that the log does
-    /// not need.
+    /// Frees the space of one segment on a full disk: the preallocated next segment, or else the oldest segment that
+    /// the log does not need.
     /// - Returns: false if there is no such segment. The log's next save then frees the unwritten part of its last
     ///   segment.
     public func freeSegment() -> Bool {
         let isFreed = state.withLock { state in
             if state.closed { return false }
             if let ready = state.ready.take() {
-                // Reuse this name for the next segment, because a cut in progress may be using the other name.
+                // Reuse this file name for the next preallocated segment. There are only two names, and the log may be
+                // switching to the segment with the other one.
                 state.made -= 1
                 try? ready.file.close()
                 return (try? disk.remove(ready.path)) != nil
@@ -91,7 +92,7 @@ public final class SegmentPipeline: Sendable {
         isSpaceRequested.load(ordering: .relaxed) && isSpaceRequested.exchange(false, ordering: .relaxed)
     }
 
-    /// Hands over the prepared segment for a cut, or allocates a new one if none is prepared.
+    /// Hands over the preallocated segment when the log switches to a new one. Allocates a segment if none is ready.
     func take() throws(DiskError) -> PreparedSegment {
         try state.withLock { state throws(DiskError) in
             precondition(!state.closed, "a closed log has no next segment")

@@ -52,14 +52,14 @@ extension WriteAheadLog {
     /// The search for records gives up after this many zero bytes, so that a start does not read all the preallocated
     /// space.
     private static let maxHoleBytes: Int = 1 << 20
-    /// The most holes that the search skips. Each one costs a read, and a stored value may be full of bytes that look
-    /// like records.
+    /// The most unreadable gaps that `findHole` skips in its search for later records. Each gap costs a read, and a
+    /// stored value may be full of bytes that look like records.
     private static let maxHoles: Int = 64
     /// The size of a frame's head: the length word, and the tags and values of the type and the checksum.
     private static let headBytes: Int = 16
 
-    /// Finds the next bytes from `start` on that look like the head of a frame, and returns that frame's end and stored
-    /// checksum. Only the checksums of the following records can confirm that it is a real frame.
+    /// Finds the next bytes from `start` on that look like the beginning of a WAL record, and returns that record's end
+    /// and stored checksum. Only the checksums of the following records can confirm that it is a real record.
     private static func nextFrame(in file: any DiskFile, from start: Int64) throws(WALError) -> (
         end: Int64, crc: UInt32
     )? {
@@ -93,7 +93,7 @@ extension WriteAheadLog {
     }
 }
 
-/// Follows a sequence of WAL records to find the highest index that they prove to have been durable.
+/// Reads WAL records in order, to find the highest entry index that is proven to have been synced.
 private struct SaveTracker {
     /// The highest index that the log has had.
     private(set) var newest: LogIndex

@@ -20,10 +20,10 @@ extension WriteAheadLog {
 
     /// Opens a log for appending and reads the records after `snapshot`, which must be one of `validSnapshots`.
     ///
-    /// Everything that was read is durable when the call returns: after a failed sync the page cache may hold data that
-    /// the disk does not, and no later sync would write them, so the last segment is rewritten. Bytes after the last
-    /// record are zeroed, so that they cannot be taken for records later. Fails with a repairable `.unexpectedEnd` if a
-    /// crash has torn the last record: `repair` once, then open again.
+    /// Everything that was read is durable when the call returns. For that the last segment is rewritten, because after
+    /// a failed sync the page cache may hold data that no later sync would write. Bytes after the last record are
+    /// zeroed, so that they cannot be taken for records later. Fails with a repairable `.unexpectedEnd` if a crash has
+    /// torn the last record: `repair` once, then open again.
     /// - Complexity: O(bytes read + bytes of the last segment).
     public static func open(
         on disk: any Disk, clock: any Clock, directory: String, at snapshot: WALSnapshot, options: Options = Options()
@@ -42,8 +42,8 @@ extension WriteAheadLog {
         while let record = try reader.next() { try replay.take(record, from: reader) }
         guard reader.offset > 0 else { throw .emptySegment(file: reader.fileName) }
         if !replay.foundStart {
-            // The snapshot's record is in an earlier segment. Lock those segments too, so that a purge keeps the record
-            // for the next start.
+            // The record of the snapshot at which the log is opened lies in an earlier segment. Lock the segments from
+            // there on too, so that a purge keeps the record for the next start.
             let first = try position(ofRecordOf: snapshot, in: all[...start], on: disk, directory)
             segments = try lock(all[first..<start], on: disk, directory) + segments
         }
@@ -154,7 +154,8 @@ extension WriteAheadLog {
     /// snapshots up to the commit index of the last hard state. A snapshot file without a record, or with a record
     /// beyond the commit index, was not finished before a crash.
     ///
-    /// Reads segments from the last one back, without locks or changes. Ignores a torn end: `open` reports it.
+    /// Reads segments from the last one back, without locks or changes. Ignores a partly written last record, which
+    /// `open` reports.
     /// - Parameter index: limits the search. Once the newest snapshot at or before this index is found, only the heads
     ///   of the older segments are read, to check that they belong to the same member. Pass nil to read everything.
     /// - Complexity: O(bytes of the segments that are read).

@@ -82,8 +82,8 @@ extension WriteAheadLog {
         try purge(on: disk, directory: directory, keeping: count, firstLocked: firstLocked, into: nil)
     }
 
-    /// Removes this log's oldest unlocked segments until `count` are left. On a local disk, `pipeline.removed` frees
-    /// their blocks later, in steps.
+    /// Removes this log's oldest unlocked segments until `count` are left. On a local disk, their blocks are freed
+    /// later and gradually; see `RemovedSegments`.
     package func purge(keeping count: Int) throws(WALError) -> [String] {
         try Self.purge(
             on: disk, directory: directory, keeping: count, firstLocked: firstLocked,

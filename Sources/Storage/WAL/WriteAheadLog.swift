@@ -81,13 +81,13 @@ public final class WriteAheadLog {
     /// Whether the last segment grows in steps larger than a write needs. It becomes false once such a step has failed,
     /// and true again with the next segment.
     private var reservesAhead: Bool = true
-    /// The start of the hard state at the end of the encoder's frames, as long as no write of these frames has been
-    /// attempted. The next save rewinds to this mark and so replaces that hard state.
+    /// The position of the hard state record that ends the encoder's buffer, as long as no write of that buffer has
+    /// been attempted. The next save rewinds to this position and so replaces the record.
     private var unwrittenState: RecordEncoder.Mark?
     /// The direct-I/O writer for the last segment, or nil if the disk has none or the log is not synced.
     private var appender: (any DiskAppender)?
-    /// A copy of the bytes before `offset` that no sync has covered yet, or nil on a local disk. NFS may report only at
-    /// a later write that it had no space for these bytes, and they must then be written again.
+    /// A copy of the bytes that have been written but not synced yet, or nil on a local disk. NFS may report only at a
+    /// later write that it had no space for these bytes, and they must then be written again.
     private var unsynced: [UInt8]?
     private var mayHaveLostUnsynced: Bool = false
     private var encoder: RecordEncoder
@@ -149,8 +149,8 @@ public final class WriteAheadLog {
                 first.index > .zero && first.index <= lastIndex.next(), "entry \(first.index) after \(lastIndex)")
         }
         assert(zip(entries, entries.dropFirst()).allSatisfy { $0.term <= $1.term }, "terms fall from entry to entry")
-        // Merge the saves that a full disk has deferred into one, with a single hard state at its end. `findHole` would
-        // take a hard state in the middle as proof of a sync that never happened.
+        // Drop the hard state of an earlier save that a full disk has deferred, so that this write has only one, at its
+        // end. Recovery (`findHole`) takes a hard state that is followed by other records as proof of a sync.
         let formerState: RecordEncoder.Mark? = unwrittenState.take()
         if let formerState { encoder.rewind(to: formerState) }
         var expected = entries.first?.index ?? lastIndex
@@ -259,8 +259,8 @@ public final class WriteAheadLog {
         return nil
     }
 
-    /// Returns the next segment for a cut, or nil if the disk has no space for it. The last segment then grows beyond
-    /// its normal size, so that entries that free space, such as deletions, can still be written.
+    /// Returns a new segment to switch to, or nil if the disk has no space for one. The current segment then grows
+    /// beyond its normal size, so that deletions and other entries that free space can still be written.
     private func takeNextSegment() throws(DiskError) -> PreparedSegment? {
         if pipeline.isOverdue { return nil }
         do throws(DiskError) { return try pipeline.take() } catch {
@@ -297,8 +297,8 @@ public final class WriteAheadLog {
         reserved = end
     }
 
-    /// Truncates the last segment to its data and creates the next one. The order matters: the old one is durable
-    /// before the new one exists, and the new one has a durable head before it gets its name.
+    /// Truncates the last segment to its data and creates the next one. The order matters: the old segment is durable
+    /// before the new one exists, and the new one's first records are durable before it gets its name.
     private func cut(to prepared: PreparedSegment) throws(DiskError) {
         try tail.file.truncate(to: offset)
         try syncTail()

@@ -18,8 +18,8 @@ extension BackupFile {
     /// A backup file that is being written. Call `append` for each piece of content and then `finish`, which fills in
     /// the header at the start of the file once the size of the content is known.
     package final class Unfinished {
-        /// A snapshot is synced each time this many bytes have been written. One large sync at its end would delay the
-        /// syncs of the change files.
+        /// A file is synced each time this many bytes have been written. One large sync at the end of a snapshot would
+        /// delay the syncs of the small files that record new writes.
         private static let syncBytes: Int64 = 8 << 20
 
         private let file: any DiskFile

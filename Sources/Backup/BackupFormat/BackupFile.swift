@@ -70,7 +70,8 @@ package struct BackupFile {
 }
 
 extension BackupDamage {
-    /// Describes a file that cannot be opened or read. Unless it is missing, it may be whole and readable later.
+    /// Creates the error for a file that cannot be opened or read. Unless the file is missing, it may be intact and
+    /// become readable later.
     package init(_ error: DiskError, of path: String) {
         let isMissing = error.reason == .notFound
         self.init(path: path, reason: error.reason.text, isMissing: isMissing, isUnavailable: !isMissing)

@@ -7,7 +7,7 @@ package struct BackupDamage: Error, CustomStringConvertible {
     package let path: String
     package let reason: String
     package let isMissing: Bool
-    /// Whether the store has denied access to the file. The file itself may then be intact.
+    /// Whether the bucket or directory has denied access to the file. The file itself may then be intact.
     package let isDenied: Bool
     /// Whether a later read may succeed, because access was denied, the file is archived, or its disk is failing.
     package let isUnavailable: Bool
@@ -45,8 +45,8 @@ package struct UsersVersion: Comparable, Sendable {
     package static func < (left: Self, right: Self) -> Bool { left.ordinal < right.ordinal }
 }
 
-/// The header at the start of each backup file, which says what the file holds and where it belongs in its history. It
-/// is stored as a skippable zstd frame, or in format 1 as a gzip header. Format: docs/formats/backup.md.
+/// The header at the start of each backup file, which says what the file holds and which file it follows. The header is
+/// stored as a skippable zstd frame, or in backup format 1 as a gzip header. Format: docs/formats/backup.md.
 package struct BackupHeader: Equatable, Sendable {
     /// A snapshot's header is padded to this length, so that it can be filled in after the content is written.
     package static let snapshotBytes: Int = 256
@@ -61,18 +61,19 @@ package struct BackupHeader: Equatable, Sendable {
     static let timeLimit: Int64 = 253_402_300_800_000
 
     package var kind: BackupName.Kind
-    /// The start time of the file's history, which is also the name of its directory.
+    /// The start time of the history (one unbroken recording of a cluster) that the file belongs to. The history's
+    /// directory is named after this time.
     package var history: Int64
     package var firstRevision: Int64
-    /// The state of the history after this file.
+    /// How far the backup had got after this file: its revision, time and checksums.
     package var position: BackupPosition
     package var contentBytes: Int64
-    /// The chain checksum after the previous change file, if mark or clock-step files have followed that change file.
-    /// Otherwise the value is 0.
+    /// The backup's running checksum after the previous file of writes, if files without writes (mark or clock-step
+    /// files) have followed that file. Otherwise the value is 0.
     package var changesBefore: UInt64 = 0
-    /// The chain checksum before this file; nil in formats 1 and 2.
+    /// The running checksum of everything that was recorded before this file; nil in backup formats 1 and 2.
     package var chainBefore: UInt64?
-    /// In a clock-step file: the time that the clock would have shown without the step.
+    /// In a file that records a jump of the wall clock: the time that the clock would have shown without the jump.
     package var steppedFrom: Int64 = 0
 
     package init(
@@ -104,7 +105,8 @@ package struct BackupHeader: Equatable, Sendable {
             Wire.appendVarintField(field, number, to: &fields)
         }
         if kind == .snapshot {
-            // One padding field cannot fill every gap, because its length prefix takes one byte or two.
+            // The header is padded in a loop, because one protobuf field cannot have every total size: its length
+            // prefix grows from one byte to two.
             while case let remaining = Self.snapshotBytes - 12 - fields.count, remaining > 0 {
                 Wire.appendBytesField(
                     15, [UInt8](repeating: 0, count: (remaining > 120 ? 100 : remaining) - 2), to: &fields)

@@ -56,7 +56,7 @@ extension BackupName {
             kind, range[0]...last, time: clock.last ?? 0, steps: Int(number), steppedFrom: clock.first ?? 0, link: link)
     }
 
-    /// Returns the start time of the history whose directory `path` begins with.
+    /// Parses the directory name `history-TIME` at the start of `path`, and returns that time.
     package static func history(of path: String) -> Int64? {
         let bytes: [UInt8] = Array(path.utf8)
         guard path.hasPrefix("history-") else { return nil }

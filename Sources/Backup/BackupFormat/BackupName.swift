@@ -3,9 +3,9 @@ internal import Base
 /// Records that the wall clock of the backup's host jumped, so that a restore to a time can allow for the jump. Times
 /// are milliseconds since 1970.
 package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
-    /// The step's number within its history, from 1.
+    /// The number of this clock jump. Each unbroken recording of a cluster counts its jumps from 1.
     package let number: Int
-    /// The last revision that the backup received before the step.
+    /// The last revision that the backup received before the clock jumped.
     package let revision: Int64
     package let from: Int64
     package let to: Int64
@@ -16,8 +16,8 @@ package struct ClockStep: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
-/// A history's running checksum (the chain checksum) before and after one file. Links put the files in order: a file
-/// follows the one whose `after` equals its `before`.
+/// The running checksum of everything that a backup has recorded (the chain checksum), before and after one file. These
+/// pairs put the files in order: a file follows the one whose `after` equals its `before`.
 package struct ChainLink: Hashable, Sendable {
     package let before: UInt64
     package let after: UInt64
@@ -27,8 +27,8 @@ package struct ChainLink: Hashable, Sendable {
         self.after = after
     }
 
-    /// Mixes numbers into a chain checksum. Each number takes one round of SplitMix64, which is a bijection, so
-    /// different chains stay different.
+    /// Mixes numbers into the running checksum `chain`. Each number takes one round of SplitMix64, which is a
+    /// bijection, so different checksums stay different.
     package static func extend(_ chain: UInt64, by numbers: UInt64...) -> UInt64 {
         var value: UInt64 = chain
         for number in numbers {
@@ -40,35 +40,36 @@ package struct ChainLink: Hashable, Sendable {
         return value
     }
 
-    /// Mixes a snapshot into a chain checksum, and returns the checksum after the snapshot's mark file.
+    /// Mixes a snapshot's last bytes and its time into the running checksum `chain`, and returns the new checksum.
     /// - Parameter tail: the snapshot's last bytes, which are part of its SHA-256.
     package static func extend(_ chain: UInt64, bySnapshotEnding tail: [UInt8], of time: Int64) -> UInt64 {
         extend(chain, by: UInt64(bigEndianBytes: tail.suffix(8)), UInt64(time))
     }
 }
 
-/// The parsed name of a file in a history's directory. It has the file's kind, revisions, time and chain checksums, so
-/// a listing is enough to sort files into timelines. Format: docs/formats/backup.md.
+/// The parsed name of a backup file. The name holds the file's kind, revisions, time and running checksums, so a
+/// directory listing is enough to tell which file follows which. Format: docs/formats/backup.md.
 package struct BackupName: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: UInt64, Sendable { case snapshot = 1, changes, mark, step }
 
     package static let encrypted: String = ".age"
 
     package let kind: Kind
-    /// The first revision of a change file. For other files it equals `revision`.
+    /// The first revision in a file of recorded writes. For other kinds of file it equals `revision`.
     package let firstRevision: Int64
     package var revision: Int64
-    /// The time at which the backup received the file's last revision, or a snapshot's first bytes. It is 0 for change
-    /// files of formats 1 and 2.
+    /// The time at which the backup received the file's last revision, or a snapshot's first bytes. It is 0 for files
+    /// of recorded writes in the old backup formats 1 and 2.
     package var time: Int64
-    /// For a clock-step file, the number of its step. For a snapshot, the number of clock steps before it.
+    /// For a file that records a jump of the wall clock, the number of that jump. For a snapshot, the number of jumps
+    /// before it.
     package let steps: Int
-    /// For a clock-step file: the time that the clock would have shown without the step.
+    /// For a file that records a jump of the wall clock: the time that the clock would have shown without the jump.
     package let steppedFrom: Int64
-    /// The chain checksums before and after the file, or nil in formats 1 and 2, which have none.
+    /// The backup's running checksum before and after the file, or nil in backup formats 1 and 2, which have none.
     package let link: ChainLink?
 
-    /// Creates a file name. Arguments that the names of this kind of file do not contain are ignored.
+    /// Creates a file name. An argument is ignored if it is not part of the name for this kind of file.
     package init(
         _ kind: Kind, _ revisions: ClosedRange<Int64>, time: Int64, steps: Int = 0, steppedFrom: Int64 = 0,
         link: ChainLink?
@@ -82,7 +83,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
         self.steppedFrom = kind == .step ? steppedFrom : 0
     }
 
-    /// Returns the directory name of the history that began at `start`.
+    /// Returns the directory name for the history (one unbroken recording of a cluster) that began at `start`.
     package static func history(_ start: Int64) -> String { "history-\(text(time: start))" }
 
     package var description: String { stem + ".zst" }
@@ -95,7 +96,7 @@ package struct BackupName: Hashable, Sendable, CustomStringConvertible {
 
     package func holds(_ wanted: Int64) -> Bool { kind == .changes && firstRevision <= wanted && wanted <= revision }
 
-    /// Whether this snapshot is older than another of the same timeline.
+    /// Whether this snapshot is older than `other`. Both must come from one gapless sequence of backup files.
     package func precedes(_ other: BackupName) -> Bool {
         (revision, steps, time) < (other.revision, other.steps, other.time)
     }

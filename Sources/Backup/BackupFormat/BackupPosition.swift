@@ -1,8 +1,8 @@
-/// The cluster's revision and raft index when a backup directory began to record it. Origins help to tell histories of
-/// one cluster from those of different clusters: a later history inherits the origin unless there is evidence that it
-/// belongs to another cluster.
+/// The cluster's revision and raft index when a backup directory first began to record it. Restores use this origin to
+/// tell whether two recordings are of the same cluster. A later recording inherits the origin, unless there is evidence
+/// that it belongs to another cluster.
 package struct BackupOrigin: Equatable, Sendable {
-    /// The start time of the cluster's first history. It is 0 in files of Martlet 0.3.0 and earlier.
+    /// The time at which the first recording of the cluster began. It is 0 in files of Martlet 0.3.0 and earlier.
     package let history: Int64
     package let revision: Int64
     package let raftIndex: UInt64
@@ -26,8 +26,8 @@ package struct BackupOrigin: Equatable, Sendable {
         isRestored && !old.isRestored && !old.isUnrelated && revision > old.revision
     }
 
-    /// This origin with revision 0, which records that the cluster's keys contradict the earlier histories, so that it
-    /// shares no revision with them.
+    /// A copy of this origin with revision 0. That value records that the cluster's keys contradict the earlier
+    /// recordings, so the cluster shares no revision with those recordings.
     package var unrelated: Self { Self(history: history, revision: 0, raftIndex: raftIndex) }
     package var isUnrelated: Bool { history > 0 && revision == 0 }
 }
@@ -41,18 +41,20 @@ package enum UsersCheck: UInt64, Sendable {
     case overdue
     /// The cluster runs etcd 3.4, which reports no auth revision, and has had users or roles.
     case unsupported
-    /// The cluster answered, but may have been reverted while disconnected. The next snapshot shows its users.
+    /// The cluster answered, but may have been rolled back while the backup was disconnected. Its users are unknown
+    /// until the next snapshot.
     case reconnected
 
     package var hasAnswer: Bool { self == .answered || self == .reconnected }
-    /// Whether the recorded users may be outdated, so that a restore of the newest state refuses.
+    /// Whether the recorded users may be outdated. If so, a restore of the newest state is refused.
     package var isInDoubt: Bool { self == .overdue || self == .reconnected }
 }
 
 /// A checksum of a cluster's users and roles. The auth revision alone does not identify them, because a cluster that
 /// was reverted to an earlier state uses the same auth revisions again.
 package struct UsersChecksum: Equatable, Sendable {
-    /// The packed checksum. It is 0 in files of Martlet 0.3.0 and earlier, and before a history's first snapshot.
+    /// The checksum of the users, packed together with their auth revision. It is 0 in files of Martlet 0.3.0 and
+    /// earlier, and until a recording has its first snapshot.
     let rawValue: UInt64
 
     package init(rawValue: UInt64 = 0) { self.rawValue = rawValue }
@@ -68,13 +70,15 @@ package struct UsersChecksum: Equatable, Sendable {
     }
 }
 
-/// The state of a history after one of its files, like a WAL position in PostgreSQL. Each file's header has one.
+/// How far the recording of a cluster had got after one backup file, like a WAL position in PostgreSQL. Each file's
+/// header has a position.
 package struct BackupPosition: Equatable, Sendable {
     package var clusterID: UInt64 = 0
     package var revision: Int64 = 1
     /// The wall-clock time of this position, in milliseconds since 1970.
     package var time: Int64 = 0
-    /// The total milliseconds for which backups have run in this directory, by a monotonic clock. It is 0 in format 1.
+    /// The total milliseconds for which backups have run in this directory, by a monotonic clock. It is 0 in files of
+    /// backup format 1.
     package var runTime: Int64 = 0
     /// The last revision that was stored without the TTL of one of its leases, because the cluster did not answer.
     package var lacksLeasesAt: Int64 = 0
@@ -83,43 +87,45 @@ package struct BackupPosition: Equatable, Sendable {
     package var raftIndex: UInt64 = 0
     /// The checksums of the last revisions, the newest at the end.
     package var checksums: [UInt32] = []
-    /// The chain checksum: a running checksum of all that the history has recorded. See `ChainLink`.
+    /// A running checksum of everything that has been recorded up to this position. See `ChainLink`.
     package var chain: UInt64 = 0
-    /// The number of clock steps so far.
+    /// How many times the backup's wall clock has jumped so far.
     package var steps: Int = 0
-    /// A checksum of the `--encrypt-to` keys of the history; 0 if it is not encrypted.
+    /// A checksum of the `--encrypt-to` keys with which the files are uploaded; 0 without encryption.
     package var recipients: UInt32 = 0
     /// The cluster's auth revision when the backup last asked for it.
     package var users: UsersVersion = UsersVersion()
     package var usersCheck: UsersCheck = .answered
-    /// The checksum of the users in the last snapshot, which are also the users in that snapshot's mark file.
+    /// The checksum of the users and roles in the last snapshot.
     package var usersChecksum: UsersChecksum = UsersChecksum()
     package var origin: BackupOrigin = BackupOrigin()
-    /// Whether the backup has compared a snapshot with the earlier histories (the lineage check), and has recorded the
-    /// result in `origin`. Martlet 0.4.0 made no such check.
+    /// Whether the backup has compared a snapshot with earlier recordings to see if they are of the same cluster. The
+    /// result is in `origin`. Martlet 0.4.0 made no such check.
     package var isLineageChecked: Bool = false
-    /// The `fingerprint` of the forked timeline that this timeline replaces, or 0. Martlet 0.4.0 also recorded a former
-    /// host's history here.
+    /// A cloned or rolled-back backup host forks the sequence of files. This is the `Timeline.fingerprint` of the fork
+    /// that this file's sequence replaces, or 0. Martlet 0.4.0 also identified a former host's recording here.
     package var predecessor: UInt64 = 0
-    /// Identifies the other histories that the backup has found in conflict with its own, by the range of the times at
-    /// which they last reached their cluster. It is 0...0 if there are none.
+    /// Identifies other recordings in the remote store that conflict with this one. The range spans the times at which
+    /// those recordings last reached their cluster. It is 0...0 if there are none.
     package var conflicts: ClosedRange<Int64> = 0...0
     /// The start of the backup's last disconnection from the cluster. The writes up to `outageRevision` were made at
     /// unknown times after `outageTime`.
     package var outageTime: Int64 = 0
     package var outageRevision: Int64 = 0
-    /// If mark or clock-step files follow the last revision, the chain checksum before them; otherwise 0.
+    /// The running checksum just after the last revision, if files without writes (mark or clock-step files) have
+    /// extended the checksum since. Otherwise 0.
     var beforeMarks: UInt64 = 0
 
-    /// Whether a mark or clock-step file follows the last revision.
+    /// Whether a file without writes follows the last revision. Such a file records a snapshot, the state of the users,
+    /// or a clock jump.
     package var endsWithMark: Bool { beforeMarks != 0 }
 
-    /// The chain checksum after the last revision.
+    /// The running checksum just after the last revision, ignoring later files that hold no writes.
     var changesChain: UInt64 { beforeMarks == 0 ? chain : beforeMarks }
 
     package init() {}
 
-    /// Moves the position to the next revision, and mixes that revision into the chain checksum.
+    /// Moves the position to the next revision, and mixes that revision into the running checksum `chain`.
     /// - Parameter time: when the backup received the revision.
     package mutating func advance(to revision: Int64, checksum: UInt32, at time: Int64) {
         self.revision = revision

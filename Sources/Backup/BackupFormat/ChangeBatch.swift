@@ -35,15 +35,16 @@ package struct RevisionChanges: Sendable {
     package var checksum: UInt32 { CRC32C.checksum(rows) }
 }
 
-/// A change, mark or clock-step file while it is still in memory. The backup appends revisions to a batch, and then
-/// writes its `header` and `content` to disk. Format: docs/formats/backup.md.
+/// A backup file other than a snapshot, while it is still in memory. The backup appends revisions to a batch, and then
+/// writes the batch's `header` and `content` to disk. Format: docs/formats/backup.md.
 package struct ChangeBatch: Sendable {
     enum Field {
         static let lease: Int = 1
         static let revision: Int = 2
     }
 
-    /// After a reconnection, the watch must repeat this many recorded revisions to prove that the cluster is the same.
+    /// After a reconnection, the backup's watch starts this many revisions back. Receiving the same revisions again
+    /// proves that the cluster is the same.
     package static let overlap: Int = 32
 
     package private(set) var kind: BackupName.Kind = .changes
@@ -54,7 +55,7 @@ package struct ChangeBatch: Sendable {
     package var position: BackupPosition
     package private(set) var leases: Set<Int64> = []
     private var revisions: [UInt8] = []
-    /// The encoded users and leases, if this is a mark file.
+    /// A snapshot's encoded users and leases, if this batch records a snapshot instead of writes.
     private var marked: [UInt8] = []
 
     package init(after position: BackupPosition) {
@@ -64,7 +65,7 @@ package struct ChangeBatch: Sendable {
         self.position = position
     }
 
-    /// Creates the batch for a mark file, which records where a snapshot lies among the change files.
+    /// Creates the batch for a mark file, which records where a snapshot lies among the recorded writes.
     /// - Parameter snapshot: the snapshot's last bytes, and when its first bytes arrived.
     package init(
         marking snapshot: (tail: [UInt8], time: Int64), with state: MarkedState?, after position: BackupPosition,

@@ -5,13 +5,13 @@ package import MartletStreams
 package protocol FileStore: Sendable {
     /// The directory's path or the bucket's URL.
     var name: String { get }
-    /// Returns the paths of the files of all histories.
+    /// Returns the paths of all backup files.
     func list() throws -> [String]
     /// Returns the size of each file in bytes, by path.
     func sizes() throws -> [String: Int64]
     /// Opens a file for reading.
-    /// - Throws: `BackupDamage` if the file is missing or unreadable, here or while reading; another error if the store
-    ///   is unreachable.
+    /// - Throws: `BackupDamage` if the file is missing or unreadable; reads from the result can throw it too. Any other
+    ///   error means that the store is unreachable.
     func open(_ path: String) throws -> any ByteSource
     /// Writes a file. Readers see it only when it is complete and durable.
     /// - Parameter size: an estimate of its size in bytes.
@@ -29,8 +29,9 @@ package protocol StoreFailure: Error {
 
 /// A store to restore from, with the keys that decrypt its files.
 package struct BackupLocation: Sendable {
-    /// The number of partial copies per history, newest first, that are checked for being a fork. A partial copy is a
-    /// run of small change files that ends within a merged file; see `LinkedFiles`.
+    /// Leftover small files may be either the inputs of a merged file, or a fork that a cloned host wrote. Only reading
+    /// the merged file tells which. That check is made for this many runs of such files per recording, newest first.
+    /// See `LinkedFiles`.
     private static let checkedPartialCopies: Int = 32
 
     package let store: any FileStore
@@ -44,9 +45,9 @@ package struct BackupLocation: Sendable {
         self.identities = identities
     }
 
-    /// Lists the store, and returns its timelines, sorted by history and last revision.
-    /// - Parameter matters: tells for a merged file whether the small change files that end within it must be checked
-    ///   for a fork, even if they are old.
+    /// Lists the store, and returns its timelines (gapless sequences of files), sorted by start time and last revision.
+    /// - Parameter matters: gets a file that was merged from small files. If it returns true, leftover small files
+    ///   within its revisions are checked for being a fork, even if they are old.
     package func timelines(reading matters: (BackupName) -> Bool = { _ in false }) throws -> [Timeline] {
         func link(_ paths: [String]) throws -> [Timeline] {
             var counts: [Int64: Int] = [:]
@@ -64,8 +65,8 @@ package struct BackupLocation: Sendable {
         return mayHaveGap ? try Timeline.joining(link(secondListing(after: paths, lines))) : lines
     }
 
-    /// Lists the store again, ignoring files beyond the revisions of the first listing. Listings are not atomic, so a
-    /// gap in the first one may be a file that was just being added.
+    /// Lists the store a second time, ignoring files beyond the revisions in `listed`. Listings are not atomic, so a
+    /// gap in the first listing may be a file that was just being added.
     private func secondListing(after listed: [String], _ lines: [Timeline]) throws -> [String] {
         let known: Set<String> = Set(listed)
         let ends: [Int64: Int64] = Dictionary(lines.map { ($0.start, $0.lastRevision) }, uniquingKeysWith: max)

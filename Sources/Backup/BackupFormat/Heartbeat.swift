@@ -1,8 +1,8 @@
 package import MartletStreams
 
 /// A file that a running backup replaces periodically, even while its cluster is idle or unreachable. It shows that the
-/// backup is alive and how far its history reaches. All fields are in the file's name, so a listing shows them without
-/// a decryption key. Format: docs/formats/backup.md.
+/// backup is alive and how far it has recorded. All fields are in the file's name, so a listing shows them without a
+/// decryption key. Format: docs/formats/backup.md.
 package struct Heartbeat: Sendable {
     /// The milliseconds between two heartbeats. After `timeout` milliseconds without a heartbeat, a backup no longer
     /// counts as running.
@@ -11,19 +11,19 @@ package struct Heartbeat: Sendable {
 
     package let history: Int64
     package var time: Int64
-    /// Whether the backup has shut down cleanly, or has begun another history.
+    /// Whether the backup has shut down cleanly, or has ended this recording and begun a new one.
     package var isFinal: Bool = false
-    /// The end of the history in the backup's local directory.
+    /// How far the files in the backup's local directory reach.
     package var position: BackupPosition
-    /// The last time at which the cluster answered, and the history had all its writes.
+    /// The last time at which the cluster answered and the backup had all of the cluster's writes.
     package var confirmed: Int64 = 0
-    /// The start time of the newest history of another backup that this backup saw in the store while its own cluster
-    /// still answered, or 0.
+    /// The start time of the newest recording by another backup in the same remote store, or 0. A recording counts only
+    /// if this backup's own cluster still answered after the recording was seen.
     package var witnessed: Int64 = 0
-    /// The revision up to which the store had received the history.
+    /// The revision up to which the backup's files had been uploaded to the remote store.
     package var stored: Int64
-    /// The chain checksum of the oldest retained snapshot, or 0. Without this field, the loss of that snapshot would
-    /// look like normal expiry.
+    /// Identifies the oldest retained snapshot by the running checksum in its name, or is 0. Without this field, the
+    /// loss of that snapshot would look like normal expiry.
     package var base: UInt64 = 0
 
     package init(history: Int64, at position: BackupPosition, time: Int64) {
@@ -57,8 +57,8 @@ package struct Heartbeat: Sendable {
         guard self.path == path else { return nil }
     }
 
-    /// The heartbeat's path in the store. The prefix `alive` sorts before all other files, so a paged listing never
-    /// returns a heartbeat that is newer than the listed change files.
+    /// The path of this heartbeat file. The prefix `alive` sorts before all other files, so a paged listing never
+    /// returns a heartbeat that is newer than the listed files of writes.
     package var path: String {
         var fields = [time, isFinal ? 1 : 0, confirmed, witnessed, stored].map { (field: Int64) in UInt64(field) }
         fields += [position.clusterID, UInt64(position.revision), position.raftIndex, position.chain]
@@ -68,8 +68,8 @@ package struct Heartbeat: Sendable {
         return "\(BackupName.history(history))/alive-" + fields.map { String($0, radix: 16) }.joined(separator: "-")
     }
 
-    /// The content of the heartbeat's file: one line feed, because empty objects count as missing. An uploaded
-    /// heartbeat may hold its backup's `--keep` instead.
+    /// The content of the heartbeat file: one line feed, because empty objects count as missing. The uploaded copy may
+    /// hold the value of `--keep` instead.
     package var content: any ByteSource { BufferedSource(holding: [10]) }
 
     package func isFresh(at now: Int64) -> Bool { !isFinal && abs(now - time) < Self.timeout }

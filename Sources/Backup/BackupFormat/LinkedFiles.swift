@@ -1,17 +1,19 @@
-/// Sorts one history's files into timelines by the chain checksums in their names, without opening a file.
+/// Sorts the files of one backup recording into gapless sequences (timelines), without opening a file. Each file's name
+/// has a running checksum before and after that file, which shows its predecessor.
 struct LinkedFiles {
-    /// The files of one timeline.
+    /// The files of one gapless sequence (a timeline).
     struct Parts {
         var chain: [BackupName] = []
-        /// The timeline's snapshots, and its small change files whose revisions are also in a merged file.
+        /// The snapshots, and the small files of writes whose revisions are also in a larger, merged file.
         var others: [BackupName] = []
     }
 
-    /// For each chain checksum, the preferred file among those that end with that checksum.
+    /// The files, by the running checksum that their names end with. If several end with one checksum, this has the
+    /// preferred one.
     private var leading: [UInt64: BackupName] = [:]
-    /// For each chain checksum, the files that end with it but were not chosen for `leading`.
+    /// The files that end with the same running checksum as a preferred file in `leading`, by that checksum.
     private var alternatives: [UInt64: [BackupName]] = [:]
-    /// The last file of each timeline, the highest revision first.
+    /// The files that no other file continues, the highest revision first.
     private var ends: [BackupName] = []
 
     init(_ files: [BackupName]) {
@@ -21,7 +23,8 @@ struct LinkedFiles {
             guard let link = file.link else { continue }
             continued.insert(link.before)
             guard let other = leading.updateValue(file, forKey: link.after) else { continue }
-            // A mark file is preferred to its snapshot, and a merged file to the last of its parts.
+            // Two files end with the same checksum. A snapshot loses to the small file that marks its position, and the
+            // last input of a merge loses to the merged file.
             let keepsOther: Bool = Self.rank(other) <= Self.rank(file)
             if keepsOther { leading[link.after] = other }
             alternatives[link.after, default: []].append(keepsOther ? file : other)
@@ -35,12 +38,12 @@ struct LinkedFiles {
         (file.kind == .snapshot ? 1 : 0, file.firstRevision, file.time, file.link?.before ?? 0)
     }
 
-    /// Returns the files of each timeline.
+    /// Returns the files of each gapless sequence (timeline).
     ///
-    /// A partial copy is a run of change files that ends within a merged file's revisions. Usually those files are the
-    /// merge's inputs, which `rclone copy` keeps, but they may be a fork. Only the merged file's content tells which.
-    /// - Parameter isPart: gets a partial copy's last file and the merged file. If it returns false, the partial copy
-    ///   becomes a timeline of its own.
+    /// A run of small files may end within the revisions of a merged file. Usually they are the merge's inputs, which
+    /// `rclone copy` keeps, but they may be a fork. Only the merged file's content tells which.
+    /// - Parameter isPart: gets the last file of such a run, and the merged file. If it returns false, the run becomes
+    ///   a timeline of its own.
     func timelines(presuming isPart: (BackupName, BackupName) throws -> Bool) rethrows -> [Parts] {
         var lines: [Parts] = []
         var taken: Set<UInt64> = []
@@ -56,8 +59,8 @@ struct LinkedFiles {
         return lines
     }
 
-    /// Follows the chain checksums back from `end`. Returns the timeline that ends with that file, and the chain
-    /// checksum after each of its files.
+    /// Walks back from `end` to each file's predecessor. Returns the resulting sequence of files, and the running
+    /// checksum after each file.
     private func timeline(ending end: BackupName) -> (Parts, Set<UInt64>) {
         var parts = Parts()
         var passed: Set<UInt64> = []
@@ -70,7 +73,7 @@ struct LinkedFiles {
             next = leading[link.before]
         }
         parts.chain.reverse()
-        // Finds the parts of each merged file, walking back from the chain checksum after it.
+        // Collects the small files from which each merged file was made, walking back from the last of them.
         var inside: Set<UInt64> = []
         while let file = waiting.popLast(), let link = file.link {
             if file.kind == .snapshot, passed.contains(link.after) { parts.others.append(file) }
@@ -84,8 +87,8 @@ struct LinkedFiles {
         return (parts, passed)
     }
 
-    /// Finds the change files up to `end` that are in no timeline, provided that a merged file spans their revisions
-    /// and times. Returns the index of the merged file's timeline, the merged file, and those change files.
+    /// Checks whether the unassigned small files up to `end` lie within the revisions and times of a merged file. If
+    /// so, returns the index in `lines` that has the merged file, the merged file itself, and the small files.
     private func partialCopy(ending end: BackupName, of lines: [Parts], _ taken: Set<UInt64>) -> (
         Int, BackupName, [BackupName]
     )? {
@@ -103,7 +106,8 @@ struct LinkedFiles {
                 files.append(before)
                 first = before
             }
-            // The partial copy must begin where the merged file begins, unless its first parts are missing.
+            // The run of small files must begin where the merged file `whole` begins, unless the run's first files are
+            // missing.
             let fits: Bool =
                 first.firstRevision == whole.firstRevision
                 ? first.link?.before == whole.link?.before : first.link.map { leading[$0.before] == nil } == true
@@ -113,7 +117,7 @@ struct LinkedFiles {
     }
 }
 
-// These methods do a binary search in a timeline's `chain`, whose revisions ascend.
+// These methods do a binary search, so the files must be in ascending order of revision, as in `Timeline.chain`.
 extension [BackupName] {
     /// Returns the index of the first file, other than a snapshot, that ends at `revision` or later. O(log n).
     package func index(reaching revision: Int64) -> Int? {
@@ -121,7 +125,7 @@ extension [BackupName] {
         var high = count
         while low < high {
             let middle: Int = (low + high) / 2
-            // A snapshot that replaces its lost mark file can have a lower revision than the file before it.
+            // Snapshots are skipped, because a snapshot in this list can have a lower revision than the file before it.
             if self[...middle].last(where: { $0.kind != .snapshot })?.revision ?? 0 >= revision {
                 high = middle
             } else {
@@ -131,7 +135,7 @@ extension [BackupName] {
         return low < count ? low : nil
     }
 
-    /// Returns the change file that contains `revision`. O(log n).
+    /// Returns the file that contains the writes of `revision`. O(log n).
     package func file(holding revision: Int64) -> BackupName? {
         index(reaching: revision).flatMap { self[$0].holds(revision) ? self[$0] : nil }
     }

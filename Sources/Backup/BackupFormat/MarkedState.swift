@@ -1,7 +1,8 @@
 internal import MartletEtcdProto
 
-/// The content of a mark file: a snapshot's users, roles, leases and alarms, which a watch does not report. With these,
-/// an older snapshot and the change files can replace that snapshot. Format: docs/formats/backup.md.
+/// A snapshot's users, roles, leases and alarms, which a watch does not report. They are saved in a small "mark file",
+/// so that an older snapshot and the recorded writes can replace a lost or removed snapshot. Format:
+/// docs/formats/backup.md.
 package struct MarkedState: Equatable, Sendable {
     package struct Row: Equatable, Sendable {
         package let bucket: [UInt8]
@@ -15,7 +16,8 @@ package struct MarkedState: Equatable, Sendable {
         }
     }
 
-    /// The snapshot's revision. This property, `time` and `steps` equal the fields in the snapshot's file name.
+    /// The revision of the snapshot that these users and leases come from. This property, `time` and `steps` equal the
+    /// fields in that snapshot's file name.
     package let revision: Int64
     package let time: Int64
     package let steps: Int
@@ -28,7 +30,8 @@ package struct MarkedState: Equatable, Sendable {
         self.rows = rows
     }
 
-    /// Reads a mark file. Returns nil if the file has no content, because such a file records only an auth revision.
+    /// Reads a snapshot's users and leases from `file`. Returns nil if the file has no content, because such a file
+    /// records only an auth revision.
     package init?(reading file: BackupFile) throws {
         var bytes: [UInt8] = []
         try file.read { bytes += $0 }
@@ -53,7 +56,8 @@ package struct MarkedState: Equatable, Sendable {
         self.init(revision: numbers[0], time: numbers[1], steps: Int(numbers[2]), rows: rows)
     }
 
-    /// Returns the file name of the snapshot that this state was taken from, given the link of its mark file.
+    /// Returns the file name of the snapshot that this state was taken from. Pass the running checksums from the name
+    /// of this state's own file, which the snapshot shares.
     package func snapshot(_ link: ChainLink?) -> BackupName {
         BackupName(.snapshot, revision...revision, time: time, steps: steps, link: link)
     }

@@ -2,8 +2,8 @@ package import Base
 internal import MartletBackend
 internal import MartletEtcdProto
 
-/// A decoded section of a change file, which is the backup's counterpart of a WAL segment. Use `read` to go through a
-/// file section by section. Format: docs/formats/backup.md.
+/// A decoded section of a backup file that holds writes, the backup's counterpart of a WAL segment. Use `read` to go
+/// through a file section by section. Format: docs/formats/backup.md.
 package struct StoredChanges {
     package struct Change {
         package let revision: Revision
@@ -25,7 +25,7 @@ package struct StoredChanges {
 
     /// The longest lease that a server grants, in seconds.
     package static let longestLease: Int64 = 9_000_000_000
-    /// Files are decoded in sections of this size, since a merged file may not fit into memory.
+    /// Files are decoded in sections of this size, since a large file may not fit into memory.
     private static let sectionBytes: Int = 4 << 20
 
     package let bytes: [UInt8]
@@ -34,7 +34,8 @@ package struct StoredChanges {
     /// The granted TTL in seconds, by lease ID.
     package private(set) var timesToLive: [Int64: Int64] = [:]
 
-    /// Passes a change file to `take` in sections. The file's checksum is verified only after the last section.
+    /// Passes a file of recorded writes to `take` in sections. The file's checksum is verified only after the last
+    /// section.
     package static func read(_ file: BackupFile, take: (StoredChanges) throws -> Void) throws {
         var held: [UInt8] = []
         var next = file.header.firstRevision
@@ -66,7 +67,7 @@ package struct StoredChanges {
         }
     }
 
-    /// Decodes one section of a change file.
+    /// Decodes one section of a file of recorded writes.
     /// - Parameters:
     ///   - next: the first revision to expect; on return, the one after the last.
     ///   - known: the TTLs of the leases in earlier sections.
@@ -112,7 +113,7 @@ package struct StoredChanges {
             case Field.put, Field.delete:
                 let row: Range<Int> = try value.bytes(field)
                 let stored: StoredKeyValue = try StoredKeyValue(decoding: bytes.extracting(row))
-                // A server would refuse to start on a row that breaks these conditions.
+                // A server would refuse to start if a restored put failed the checks below.
                 let isPut: Bool =
                     stored.modRevision == revision && (1...revision).contains(stored.createRevision)
                     && (1..<RowKey.mainLimit).contains(stored.version)

@@ -1,18 +1,20 @@
-// This extension has the queries that open a timeline's files. The other queries need only the file names.
+// This extension has the queries that must open backup files. The other queries of `Timeline` need only the file names.
 extension Timeline {
-    /// Returns the position at the timeline's end. It comes from the last file's header, or else from the heartbeat, or
-    /// else from the header of the file before. Returns nil if none of them is readable.
+    /// Returns how far this sequence of backup files reaches. The answer comes from the last file's header, or else
+    /// from the backup's heartbeat file, or else from the second to last file. Returns nil if none of these is
+    /// readable.
     package func lastPosition() throws -> BackupPosition? {
         try (chain.last ?? snapshots.last).flatMap(header)?.position ?? heartbeats.last?.position
             ?? chain.dropLast().last.flatMap(header)?.position
     }
 
-    /// Returns the header of a file of this timeline, or nil if the file is missing or damaged.
+    /// Returns the header of the backup file `name`, or nil if the file is missing or damaged.
     package func header(_ name: BackupName) throws -> BackupHeader? {
         do { return try open(name).header } catch is BackupDamage { return nil }
     }
 
-    /// Returns the users and leases in a mark file, or nil if the file is missing, damaged or empty.
+    /// Returns the snapshot's users and leases that the file `mark` holds, or nil if the file is missing, damaged or
+    /// empty.
     package func state(in mark: BackupName) throws -> MarkedState? {
         do { return mark.kind == .mark ? try MarkedState(reading: open(mark)) : nil } catch is BackupDamage {
             return nil
@@ -31,8 +33,8 @@ extension Timeline {
         return file
     }
 
-    /// Passes the change files after `revision` to `take`, until `take` returns false or the timeline ends.
-    /// - Throws: `BackupDamage`, also if a change file is missing.
+    /// Passes the files with the writes after `revision` to `take`, until `take` returns false or the files end.
+    /// - Throws: `BackupDamage`, also if a file is missing.
     package mutating func forEachFile(after revision: Int64, take: (BackupFile) throws -> Bool) throws {
         let end: Int64 = lastRevision
         var reached = revision
@@ -47,7 +49,8 @@ extension Timeline {
                 guard let other = rest.first, other != name else { throw damage }
                 continue
             }
-            // Formats 1 and 2 have no chain checksum, so only the checksums of their revisions can show a fork.
+            // Backup formats 1 and 2 have no running checksum, so only the checksums of single revisions can show that
+            // two files do not belong together.
             guard previous?.agrees(with: file.header.position) != false else {
                 throw file.damage("it does not continue the file before it")
             }
@@ -57,7 +60,8 @@ extension Timeline {
         }
     }
 
-    /// Lists the store again, and returns this timeline's current files, since a running backup may have merged some.
+    /// Lists the store again, and returns this timeline with its current files, since a running backup may have merged
+    /// small files into larger ones.
     private func listedAgain() throws -> Timeline {
         let last = chain.last { $0.kind == .changes }
         return try location.timelines().last { line in
@@ -66,8 +70,8 @@ extension Timeline {
         } ?? self
     }
 
-    /// Returns the history's state just after `revision`, or nil if the timeline lacks that revision or its file is
-    /// unreadable.
+    /// Returns the backup's time and checksums just after `revision`. Returns nil if no file has that revision, or if
+    /// the file is unreadable.
     package func position(at revision: Int64) throws -> BackupPosition? {
         guard let index = chain.index(reaching: revision), chain[index].firstRevision <= revision else { return nil }
         do {
@@ -90,8 +94,8 @@ extension Timeline {
         }
     }
 
-    /// Returns the checksums of the last revisions up to `revision`, or an empty array if they are unknown. If their
-    /// change file is damaged, the checksums come from a later file's header, which repeats them.
+    /// Returns the checksums of the last revisions up to `revision`, or an empty array if they are unknown. If the file
+    /// with that revision is damaged, the checksums come from a later file's header, which repeats them.
     package func checksums(upTo revision: Int64) throws -> [UInt32] {
         if let position = try position(at: revision) { return position.checksums }
         let rest = chain.drop { $0.revision < revision }.prefix { $0.revision - revision < ChangeBatch.overlap }

@@ -1,55 +1,63 @@
 internal import Base
 
-/// A timeline, as in PostgreSQL: the files of one history that follow each other without a gap. A history has several
-/// timelines if change files are missing, or if a cloned or reverted host has forked it. Formats 1 and 2 have no chain
-/// checksum, so their files count as one timeline, which may have gaps.
+/// A sequence of backup files that follow each other without a gap, like a timeline in PostgreSQL.
+///
+/// A history, which is one unbroken recording of a cluster, normally has one timeline. It has several if files are
+/// missing, or if a cloned or rolled-back host has forked it. Files of backup formats 1 and 2 do not name their
+/// predecessor, so they count as one timeline, which may have gaps.
 package struct Timeline: Sendable {
-    /// The start time of the timeline's history, which identifies that history.
+    /// The time at which the backup began this recording of the cluster (a history). The time also serves as the
+    /// history's ID.
     package let start: Int64
     package let location: BackupLocation
-    /// The timeline's change, mark and clock-step files, oldest first. If a mark file is lost, its snapshot takes its
-    /// place in this list.
+    /// The files in recorded order, oldest first. They hold writes, record clock jumps, or mark the position of a
+    /// snapshot. A snapshot itself is listed only if the file that marks its position is lost.
     package let chain: [BackupName]
     /// The snapshots that a restore can start from, oldest first.
     package let snapshots: [BackupName]
     package let steps: [ClockStep]
-    /// The small change files whose revisions are also in a merged file.
+    /// The small files of writes that are redundant, because a merged file has their revisions too.
     package let superseded: [BackupName]
-    /// The heartbeats of the timeline's history, oldest first. Each clone of the backup's directory writes its own.
+    /// The heartbeat files, which show when the backup was running, oldest first. Each clone of the backup's directory
+    /// writes its own.
     package private(set) var heartbeats: [Heartbeat] = []
-    /// The heartbeats of other histories in the store that have lost all their other files.
+    /// The heartbeat files (a running backup's signs of life) of other recordings in the store that have lost all their
+    /// other files.
     package private(set) var orphanedHeartbeats: [Heartbeat] = []
-    /// The files in `chain` that directly follow a lost mark or clock-step file.
+    /// The files in `chain` whose predecessor is lost, where that predecessor held no writes (a mark or clock-step
+    /// file).
     package private(set) var afterLostMarks: [BackupName] = []
     package private(set) var lacksClockStep: Bool = false
-    /// The value of `--history` that selects this timeline: the history's name, followed by `@ID` if the history has
-    /// several timelines to restore.
+    /// The value of `--history` that selects these files for a restore. It is their directory's name, followed by `@ID`
+    /// if the directory has several restorable sequences of files.
     package private(set) var name: String
-    /// The paths of the history's files. A file has several if it is stored both encrypted and unencrypted.
+    /// The paths of each backup file. A file has two or more if it is stored both encrypted and unencrypted.
     private let paths: [BackupName: [String]]
-    /// The clock-step files of format 2, which are not part of `chain`.
+    /// The files that record clock jumps in backup format 2, where they are not part of `chain`.
     private let stepFiles: [BackupName]
 
     package var history: String { BackupName.history(start) }
     package var path: String { "\(location.store.name)/\(history)" }
-    /// Whether the timeline's files carry chain checksums. Files of formats 1 and 2 do not.
+    /// Whether the file names carry running checksums, which link each file to the one before. Backup formats 1 and 2
+    /// have none.
     package var isLinked: Bool { chain.first?.link != nil }
-    /// The highest revision in the timeline's files, even if no snapshot leads to it.
+    /// The highest revision in these files, even if it cannot be restored for lack of a snapshot.
     package var lastRevision: Int64 { max(chain.last?.revision ?? 0, snapshots.last?.revision ?? 0) }
-    /// All files of the timeline. Snapshots come first, so that an interrupted removal leaves no snapshot without its
-    /// change files.
+    /// All files, in a safe order for removal. Snapshots come first, so that an interrupted removal leaves no snapshot
+    /// without the writes after it.
     package var files: [BackupName] { snapshots + superseded + chain.filter { $0.kind != .snapshot } + stepFiles }
     package var allPaths: [String] { files.flatMap(storedPaths) }
 
-    /// Groups paths into timelines without opening a file. Small change files that end within a merged file are assumed
-    /// to be that file's inputs, and are never taken for a fork.
+    /// Groups paths into timelines (gapless sequences of files) without opening a file. Small files that end within the
+    /// revisions of a merged file are assumed to be the inputs of that merge, never a fork.
     package static func all(_ paths: some Sequence<String>, at location: BackupLocation) -> [Timeline] {
         all(paths, at: location) { _, _ in true }
     }
 
-    /// Groups paths into timelines, sorted by history and last revision. Paths that are not backup files are ignored.
-    /// - Parameter isPart: tells whether a merged file, passed as a timeline of one file, contains a change file. If it
-    ///   does not, the change file belongs to a fork.
+    /// Groups paths into timelines (gapless sequences of files), sorted by start time and last revision. Paths that are
+    /// not backup files are ignored.
+    /// - Parameter isPart: gets a merged file, as a timeline of one file, and a small file. It returns whether the
+    ///   small file is one of the merge's inputs. If not, the small file belongs to a fork.
     package static func all(
         _ paths: some Sequence<String>, at location: BackupLocation,
         presuming isPart: (Timeline, BackupName) throws -> Bool
@@ -110,7 +118,8 @@ package struct Timeline: Sendable {
         return parts
     }
 
-    /// Gives each timeline of a forked history a unique name, derived from its first file that no other timeline has.
+    /// Gives unique names to the timelines (sequences of files) that share a directory. Each name is derived from the
+    /// timeline's first file that no other timeline has.
     private static func named(_ lines: [Timeline]) -> [Timeline] {
         var result: [Timeline] = lines
         for (start, indices) in Dictionary(grouping: lines.indices, by: { lines[$0].start }) {
@@ -119,7 +128,8 @@ package struct Timeline: Sendable {
             guard indices.count > 1, !bearing.isEmpty else { continue }
             var uses: [BackupName: Int] = [:]
             for index in indices { for file in lines[index].chain { uses[file, default: 0] += 1 } }
-            // Another timeline may have the same change file inside a merged one, so such a file cannot give the name.
+            // A small file that has also been merged into a larger one may belong to another fork too, so it cannot
+            // provide a unique name.
             let parts: Set<BackupName> = Set(indices.flatMap { lines[$0].superseded })
             for index in indices where bearing != [index] {
                 let chain: [BackupName] = lines[index].chain
@@ -133,12 +143,13 @@ package struct Timeline: Sendable {
         return result
     }
 
-    /// Whether a heartbeat belongs to this timeline: its chain checksum is the one after one of the timeline's files.
+    /// Whether the backup that wrote the heartbeat file `beat` was continuing these files. That is so if `beat` has the
+    /// running checksum after one of the files.
     package func has(_ beat: Heartbeat) -> Bool { chain.contains { $0.link?.after == beat.position.chain } }
 
     package func isSame(as other: Timeline) -> Bool { start == other.start && chain == other.chain }
 
-    /// Whether `--history` with this value selects the timeline.
+    /// Whether `--history` with the value `text` selects these files for a restore.
     package func answers(to text: String) -> Bool {
         let parts: [Substring] = text.split(separator: "@", maxSplits: 1)
         guard parts.count == 2 else { return text == history }
@@ -146,7 +157,8 @@ package struct Timeline: Sendable {
         return parts[0] == history && after != nil && chain.contains { $0.link?.after == after }
     }
 
-    /// Joins timelines between which only mark or clock-step files are lost, so that their keys still restore.
+    /// Joins sequences of files across gaps where the lost files held no writes, so that the keys can still be
+    /// restored.
     static func joining(_ lines: [Timeline]) throws -> [Timeline] {
         var joined: [Timeline] = []
         for var line in lines {
@@ -155,8 +167,8 @@ package struct Timeline: Sendable {
                     !old.chain.contains(first), let next = try line.header(first),
                     let end = try old.chain.last.flatMap(old.header)?.position
                 else { continue }
-                // Martlet 0.3.0 wrote no `changesBefore`. Its files are joined by the checksums of earlier revisions,
-                // which the header of a short change file repeats.
+                // Martlet 0.3.0 did not write the header field `changesBefore`. Its files are matched by the checksums
+                // of earlier revisions instead, which the header of a file with few revisions repeats.
                 let overlaps = end.origin.history == 0 && next.position.checksums.count > first.revision - end.revision
                 guard next.changesBefore == end.changesChain || (overlaps && end.agrees(with: next.position)),
                     end.users <= next.position.users || !next.position.users.isKnown
@@ -176,7 +188,7 @@ package struct Timeline: Sendable {
         return joined.count == lines.count ? lines : named(joined)
     }
 
-    /// Returns the change files after `revision`, up to the first gap.
+    /// Returns the files with the writes after `revision`, up to the first gap.
     package func changes(after revision: Int64) -> [BackupName] {
         var found: [BackupName] = []
         var reached = revision
@@ -187,7 +199,7 @@ package struct Timeline: Sendable {
         return found
     }
 
-    /// Returns the highest revision that a replay of the change files after `revision` can restore.
+    /// Returns the highest revision that can be reached by replaying the recorded writes after `revision`.
     package func reach(from revision: Int64) -> Int64 { changes(after: revision).last?.revision ?? revision }
 
     /// Returns the error that names the files that are missing after `revision`.
@@ -202,7 +214,7 @@ package struct Timeline: Sendable {
             reason: "it is missing, or several files with these revisions are")
     }
 
-    /// Returns the change, mark and clock-step files that restores from the snapshot `base` need, oldest first.
+    /// Returns the files, other than snapshots, that restores from the snapshot `base` need, oldest first.
     package func needed(from base: BackupName) -> [BackupName] {
         let rest: ArraySlice<BackupName> = chain.drop { file in
             let isOwnMark: Bool = file.link != nil && file.link == base.link
@@ -211,7 +223,8 @@ package struct Timeline: Sendable {
         return rest.filter { $0.kind != .snapshot } + stepFiles.filter { $0.steps > base.steps }
     }
 
-    /// Returns the mark files after the snapshot `base` whose own snapshots are missing or still being written.
+    /// Returns the mark files after the snapshot `base` whose own snapshots are missing or still being written. A mark
+    /// file records a snapshot's position, users and leases.
     package func marksWithoutSnapshot(after base: BackupName) -> [BackupName] {
         let present: Set<ChainLink?> = Set(snapshots.map(\.link))
         return needed(from: base).filter { $0.kind == .mark && !present.contains($0.link) }

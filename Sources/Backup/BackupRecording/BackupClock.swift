@@ -1,8 +1,8 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Reads the wall clock, which can be set, and the run time: a monotonic total of all runs of the backup in one
-/// directory. Both are in milliseconds.
+/// Reads two clocks, both in milliseconds. The wall clock can be set. The "run time" is monotonic, and adds up all runs
+/// of the backup in one directory.
 package struct BackupClock: Sendable {
     package struct Reading: Sendable {
         let time: Int64
@@ -14,8 +14,8 @@ package struct BackupClock: Sendable {
         }
     }
 
-    /// If reading both clocks takes longer than this, they are read again, because the delay would look like a jump of
-    /// the wall clock.
+    /// If reading the wall clock and the monotonic clock takes longer than this, both are read again. The delay would
+    /// otherwise look like a jump of the wall clock.
     private static let precision: Duration = .milliseconds(100)
 
     private let start: ContinuousClock.Instant = .now
@@ -23,7 +23,8 @@ package struct BackupClock: Sendable {
 
     init(after earlierRuns: Int64) { self.earlierRuns = earlierRuns }
 
-    /// Returns the run time at `instant`. It is at least 1, because 0 stands for files of format 1.
+    /// Returns the total milliseconds for which the backup has run by `instant`, including earlier runs. The result is
+    /// at least 1, because 0 stands for files of backup format 1.
     func runTime(at instant: ContinuousClock.Instant = .now) -> Int64 {
         earlierRuns + 1 + Int64((instant - start) / .milliseconds(1))
     }
@@ -40,21 +41,22 @@ package struct BackupClock: Sendable {
 /// Detects steps (jumps) of the wall clock, and keeps the recorded times from decreasing between two steps. Pass every
 /// clock reading to `observe`.
 struct StepDetector: Sendable {
-    /// A jump of more than this many milliseconds counts as a step. Smaller jumps add up until they do. Slewing by NTP
-    /// moves both clocks alike, and so never counts.
+    /// The wall clock counts as having jumped if it moves by more than this many milliseconds against the monotonic
+    /// clock. Smaller jumps add up until they count. Slewing by NTP moves both clocks alike, and so never counts.
     private static let leastStep: Int64 = 500
 
     private var last: Int64
-    /// The wall clock minus the run time; nil before the first reading.
+    /// The wall clock minus the backup's monotonic clock; nil before the first reading.
     private var offset: Int64?
 
-    /// Creates a detector for a history whose last recorded time is `last`.
+    /// Creates a detector of clock jumps. `last` is the last time that the backup has recorded.
     init(after last: Int64) { self.last = last }
 
-    /// Returns the time to record for a reading, and after a step also what the clock would have shown without the
-    /// step.
+    /// Returns the time to record for a clock reading. If the wall clock has jumped, `steppedFrom` is what it would
+    /// have shown without the jump.
     mutating func observe(_ reading: BackupClock.Reading) -> (time: Int64, steppedFrom: Int64?) {
-        // The backup cannot know how long it was stopped, so at its start it detects only a step back.
+        // The backup cannot know how long it was stopped, so the first reading can only show that the clock has jumped
+        // back.
         let expected: Int64 = offset.map { max(last, $0 + reading.runTime) } ?? max(last, reading.time)
         let hasStepped: Bool = abs(reading.time - expected) > Self.leastStep
         if hasStepped || offset == nil { offset = reading.time - reading.runTime }

@@ -8,7 +8,7 @@ internal import SwiftProtobuf
 package struct ClusterHead: Sendable {
     let clusterID: UInt64
     package let revision: Int64
-    /// A raft index that is at least the highest one that was committed before the request.
+    /// A raft index that is at least the cluster's commit index from before the member was asked.
     let raftIndex: UInt64
     /// The cluster's auth revision, or nil if the cluster was not asked for it or did not answer.
     package var users: UsersVersion?

@@ -9,12 +9,12 @@ package final class BackupStatus: Sendable {
         var completeAt: ContinuousClock.Instant?
         var snapshotAt: ContinuousClock.Instant?
         var verifiedAt: ContinuousClock.Instant?
-        /// The interval between snapshots that is in effect. `verifyInterval` is the one between trial restores. See
-        /// ``Pace``.
+        /// The interval between snapshots that is in effect. `verifyInterval` is the interval between the trial
+        /// restores that test the backup. See ``Pace``.
         var snapshotInterval: Duration = .zero
         var verifyInterval: Duration = .zero
-        /// The earliest instants for the next regular snapshot, and for the next snapshot that a change of users
-        /// causes.
+        /// The earliest instants for the next snapshot: `regular` for a scheduled one, and `users` for one that is
+        /// taken because the users have changed.
         var snapshotRest: (regular: ContinuousClock.Instant, users: ContinuousClock.Instant) = (.now, .now)
         /// Whether the last attempt at a snapshot has failed.
         var hasSnapshotFailed: Bool = false
@@ -59,7 +59,8 @@ package final class BackupStatus: Sendable {
         let figures: Figures = figures
         func seconds(_ time: Duration) -> String { "\((time / .milliseconds(1)).rounded() / 1000)" }
         func age(_ instant: ContinuousClock.Instant?) -> String { instant.map { seconds(.now - $0) } ?? "+Inf" }
-        // A backup counts as verified only after both the trial restore and the check of the uploaded objects.
+        // A backup counts as verified only if both a trial restore of the local files and a check of the uploaded files
+        // have succeeded.
         let verifiedAt: ContinuousClock.Instant? = figures.verifiedAt.flatMap { local in
             guard figures.isIntact else { return nil }
             guard let remote = figures.remote else { return local }

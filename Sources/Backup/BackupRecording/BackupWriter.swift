@@ -10,12 +10,12 @@ internal import Synchronization
 /// Writes the files in a backup's local directory, which it locks. A file is renamed into place when it is complete and
 /// durable, and never changes afterwards. Different kinds of `Part` may be written concurrently.
 package final class BackupWriter: Sendable {
-    /// The end of the newest history, from which a restarted backup continues.
+    /// The point where the newest recording in the directory ends, and from which a restarted backup continues.
     package struct End: Sendable {
         package let history: Int64
         package let position: BackupPosition
-        /// The header of the newest snapshot. It is nil if a later change file is missing, or a later mark file has no
-        /// snapshot.
+        /// The header of the newest snapshot. It is nil if later writes are missing, or if a later file marks the
+        /// position of a snapshot that does not exist.
         package let snapshot: BackupHeader?
     }
 
@@ -34,10 +34,12 @@ package final class BackupWriter: Sendable {
     private let recent: Mutex<RecentFiles?> = Mutex(nil)
     private let disk: LinuxDisk = LinuxDisk()
     private let beats: Mutex<[Heartbeat]>
-    /// The chain checksum of each history's oldest retained snapshot; see `Heartbeat.base`.
+    /// Identifies the oldest retained snapshot of each recording by its running checksum. The key is the recording's
+    /// start time. See `Heartbeat.base`.
     let bases: Mutex<[Int64: UInt64]> = Mutex([:])
 
-    /// The last heartbeat of each history, even if writing it to disk has failed.
+    /// The last heartbeat (the backup's periodic sign of life) of each recording, even if writing it to disk has
+    /// failed.
     package var heartbeats: [Heartbeat] { beats.withLock { $0 } }
     package var location: BackupLocation { BackupLocation(directory: directory) }
 
@@ -60,14 +62,15 @@ package final class BackupWriter: Sendable {
         return lock
     }
 
-    /// Replaces the heartbeat of the current history, and makes those of earlier histories final.
+    /// Replaces the file that shows that the backup is alive by `beat`. The corresponding files of earlier recordings
+    /// are marked as final.
     package func renew(_ beat: Heartbeat) throws {
         let before = heartbeats
         var next = try before.filter {
             try $0.history != beat.history && disk.exists("\(directory)/\(BackupName.history($0.history))")
         }
-        // The final heartbeat keeps its old time instead of the present one, so that a cloned directory cannot hide the
-        // original's newer heartbeats.
+        // An earlier recording's heartbeat file is marked as final, but keeps its old time. With the present time, a
+        // clone of this directory could hide the newer heartbeats of the original.
         for (index, old) in next.enumerated() where !old.isFinal {
             next[index].isFinal = true
             next[index].time = old.time + 1
@@ -75,7 +78,7 @@ package final class BackupWriter: Sendable {
         next.append(beat)
         next[next.count - 1].base = bases.withLock { $0[beat.history] } ?? 0
         beats.withLock { $0 = next }
-        // Renaming the old heartbeat needs no space, so it also works on a full disk.
+        // The old heartbeat file is renamed where possible. That needs no space, so it also works on a full disk.
         for new in next where try !disk.exists("\(directory)/\(new.path)") {
             let old = before.last { $0.history == new.history } ?? new
             if (try? disk.rename("\(directory)/\(old.path)", to: "\(directory)/\(new.path)")) != nil { continue }
@@ -83,7 +86,7 @@ package final class BackupWriter: Sendable {
         }
     }
 
-    /// Returns the newest timeline's recent files from a cache, without listing the directory. See `RecentFiles`.
+    /// Returns the backup's most recent files from a cache, without listing the directory. See `RecentFiles`.
     package func recentLines() throws -> [Timeline] {
         try recent.withLock { recent in
             if recent == nil { recent = RecentFiles(try location.store.list()) }
@@ -99,9 +102,9 @@ package final class BackupWriter: Sendable {
     /// Drops a file from the cache of recent files, for use when something else has removed that file.
     package func forget(_ path: String) { recent.withLock { $0?.remove(path) } }
 
-    /// Returns the end of the newest history, or nil if the directory has no history or the newest one is of an older
-    /// format.
-    /// - Throws: `BackupDamage` if that history's last file is damaged or lost.
+    /// Returns where the directory's newest recording ends. Returns nil if there is none, or if it is in an older
+    /// backup format.
+    /// - Throws: `BackupDamage` if that recording's last file is damaged or lost.
     package func end() throws -> End? {
         guard let line = try location.timelines().last, line.isLinked, let last = line.chain.last else { return nil }
         guard last.kind != .snapshot else { throw line.gap(after: last.revision) }
@@ -113,8 +116,9 @@ package final class BackupWriter: Sendable {
         let file: BackupFile = try line.open(last)
         try file.read { _ in }
         let end = file.header.position
-        // If the heartbeat is ahead of the files, the history must not continue. That would replace the heartbeat,
-        // which is the only evidence for a restore that later files are lost.
+        // The heartbeat file says how far the backup had got. If it is ahead of the other files, the last files are
+        // lost, and this recording must not continue. That would replace the heartbeat, a restore's only evidence of
+        // the loss.
         if let beat = heartbeats.last(where: { $0.history == line.start })?.position,
             end.revision < beat.revision || (end.users.isKnown && end.users < beat.users)
         {
@@ -123,7 +127,8 @@ package final class BackupWriter: Sendable {
         return End(history: line.start, position: end, snapshot: snapshot)
     }
 
-    /// Returns the highest run time in the newest files. See `BackupPosition.runTime`.
+    /// Returns the total milliseconds for which backups have run in this directory, according to the newest files. See
+    /// `BackupPosition.runTime`.
     package func runTime() throws -> Int64 {
         try location.timelines().flatMap { line in
             [line.snapshots.last, line.chain.last].compactMap { name in
@@ -132,7 +137,7 @@ package final class BackupWriter: Sendable {
         }.max() ?? 0
     }
 
-    /// Checks by their names that a snapshot, and the change files from there to `end`, still exist.
+    /// Checks by file names that a snapshot, and the recorded writes from there to `end`, still exist.
     /// - Throws: `BackupDamage`.
     package func check(_ snapshot: BackupHeader, upTo end: BackupPosition) throws {
         let (line, base): (Timeline, BackupName) = try find(snapshot)
@@ -167,8 +172,8 @@ package final class BackupWriter: Sendable {
         return (line, name)
     }
 
-    /// Returns the start time for a new history. It sorts after all other histories, even if the clock has been set
-    /// back.
+    /// Returns the start time for a new history (one unbroken recording of a cluster). The result is later than all
+    /// existing histories, even if the clock has been set back.
     package func nextHistory(at time: Int64) throws -> Int64 {
         _ = try prepare(.changes)
         let taken: [Int64] =
@@ -176,7 +181,7 @@ package final class BackupWriter: Sendable {
         return taken.reduce(time) { max($0, $1 + 1) }
     }
 
-    /// Writes a batch as a file of `history`.
+    /// Writes a batch as a file of the recording that began at the time `history`.
     /// - Returns: the new file's path, relative to the directory.
     @discardableResult package func write(_ batch: ChangeBatch, timesToLive: [Int64: Int64], history: Int64) throws
         -> String
@@ -216,7 +221,7 @@ package final class BackupWriter: Sendable {
 
     func publish(_ part: Part, as header: BackupHeader) throws {
         let target: String = "\(directory)/\(Self.path(of: header))"
-        // Two threads may write a history's first files.
+        // The lock is needed because two threads may both find the new directory missing.
         try lock.withLock { _ in try disk.createDirectories(parent(of: target)) }
         try disk.rename(path(of: part), to: target)
         defer { recent.withLock { $0?.insert(Self.path(of: header)) } }

@@ -1,8 +1,8 @@
 internal import Dispatch
 internal import Synchronization
 
-/// Runs blocking work on a dispatch queue, outside the thread pool of Swift's tasks. The closure `interrupt` that
-/// `work` gets throws once the calling task is cancelled.
+/// Runs blocking work on a dispatch queue, outside the thread pool of Swift's tasks. `work` receives a closure
+/// `interrupt`, which throws once the calling task is cancelled.
 func blocking<Value: Sendable>(
     _ work: @escaping @Sendable (_ interrupt: @escaping () throws -> Void) throws -> Value
 ) async throws -> Value {

@@ -1,21 +1,23 @@
 package import MartletBackupFormat
 
-/// Merges each minute's small change files into one, but never across a mark file, a clock step or an outage.
+/// Merges each minute's small files of recorded writes into one file. It never merges across the position of a
+/// snapshot, a change of users, a clock jump or a disconnection.
 package struct ChangeMerger: Sendable {
-    /// The run time that one merged file covers, in milliseconds.
+    /// The time that one merged file covers, in milliseconds of the backup's monotonic clock.
     private static let span: Int64 = 60_000
 
-    /// A checksum of the present `--encrypt-to` keys. Merging an older history would upload it under these keys.
+    /// A checksum of the present `--encrypt-to` keys. Files that were recorded for other keys are not merged, because
+    /// the merged file would be uploaded under the present keys.
     private let recipients: UInt32
-    /// The revision up to which each history's change files have been merged.
+    /// The revision up to which files have been merged, by the start time of their recording.
     private var done: [Int64: Int64] = [:]
 
     package init(recipients: UInt32 = 0) { self.recipients = recipients }
 
-    /// Merges the change files of each minute that is over. The merged parts are removed only by the next call, so that
-    /// a restore that has listed them can still read them.
+    /// Merges the small files of each minute that is over. The small files are removed only by the next call, so that a
+    /// restore that has listed them can still read them.
     /// - Parameters:
-    ///   - known: the directory's timelines, or their recent files; nil to list the directory.
+    ///   - known: the directory's files, or only the recent ones; nil to list the directory.
     ///   - interrupt: called often; it throws to stop the work.
     /// - Returns: the files that were found damaged. Their minutes stay unmerged.
     package mutating func merge(
@@ -34,8 +36,8 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// Removes the small change files that have been merged. If a merged file is damaged and all its parts still exist,
-    /// the merged file is removed instead.
+    /// Removes the small files that have been merged into larger ones. If a merged file is damaged and all its inputs
+    /// still exist, the merged file is removed instead.
     private func removeParts(in line: Timeline, _ writer: BackupWriter, _ interrupt: () throws -> Void) throws
         -> [BackupDamage]
     {
@@ -55,14 +57,15 @@ package struct ChangeMerger: Sendable {
         return damaged
     }
 
-    /// Returns the headers of consecutive change files, grouped by their minute of run time.
+    /// Returns the headers of consecutive files of writes, grouped by their minute on the backup's monotonic clock.
     private func minutes(of line: Timeline, before end: Int64, _ interrupt: () throws -> Void) throws
         -> [[BackupHeader]]
     {
         var groups: [[BackupHeader]] = []
         let chain = line.chain
         let after = done[line.start] ?? 0
-        // The first file is not merged: its name tells a point-in-time recovery from when the history has writes.
+        // The first file is not merged: the time in its name tells a point-in-time recovery where the recorded writes
+        // begin.
         for (index, file) in chain.enumerated().dropFirst() where file.kind == .changes && file.revision > after {
             try interrupt()
             // A file without a close neighbour is not opened, so that a restart need not read every header.

@@ -10,45 +10,47 @@ struct UnusableDirectory: Error, CustomStringConvertible {
     let description: String
 }
 
-/// Turns a watch's responses into change files at the end of the current history. Revisions are collected in an open
-/// batch, which is then sealed (queued for writing) and written once the TTLs of its leases are known.
+/// Turns a watch's responses into backup files. Revisions are collected in an open batch. The batch is then sealed
+/// (queued for writing), and written once the TTLs of its leases are known.
 ///
 /// Invariants:
-/// 1. `durable`, the sealed batches and the open batch follow each other without a gap.
-/// 2. A revision is in a batch only if the stream has proven that it continues the history.
-/// 3. A clock-step file is written before the changes that arrive after the step.
+/// 1. The position on disk (`durable`), the sealed batches and the open batch follow each other without a gap.
+/// 2. A revision enters a batch only after `ChangeStream` has proven that the watch continues what is recorded.
+/// 3. A file that records a clock jump is written before the changes that arrive after the jump.
 actor ChangeRecorder {
     /// A batch that reaches this size is written at once, and the watch waits for the write.
     private static let batchBytes: Int = 4 << 20
     private static let sealedLimit: Int = 2
     /// How long the last changes wait for the TTLs of their leases after the watch has ended.
     private static let lastLookupTimeout: Duration = .seconds(2)
-    /// How long a flush waits for the auth revision. After that, the change file records that there was no answer.
+    /// How long the backup waits for the cluster's auth revision before it writes a file. After that, the file records
+    /// that there was no answer.
     static let usersTimeout: Duration = .seconds(1)
 
-    /// The state of the current history, or nil if the next connection begins a new history.
+    /// The recording in progress, or nil if the next connection to the cluster begins a new one.
     private var recording: Recording?
-    /// The newest snapshot of the current history, or nil if the newest state does not restore from that snapshot.
+    /// The newest snapshot of the current recording, or nil if the newest state cannot be restored from that snapshot.
     private var newest: BackupHeader?
-    /// The oldest snapshot with the same users and leases as `newest`. The remote store needs at least this one.
+    /// The oldest snapshot with the same users and leases as the newest one. The remote store needs this snapshot or a
+    /// later one.
     private var sufficient: BackupName?
-    /// The chain link of the last mark file after the snapshot `sufficient`, if that mark file has newer users and no
-    /// snapshot of its own. Otherwise the set is empty.
+    /// Identifies the last file that holds newer users than the snapshot `sufficient`, if those users were saved
+    /// without their snapshot. Otherwise the set is empty.
     private var usersMark: Set<ChainLink> = []
     /// The cluster's auth revision when the backup last asked for it.
     private var users: UsersVersion?
-    /// Whether the last history ended before it got a file. The next history then does not start a few revisions back,
-    /// because old releases of etcd omit compacted deletions from a watch.
+    /// Whether the last recording ended before it wrote a file. A new recording normally starts its watch a few
+    /// revisions back. In this case it does not, because old releases of etcd omit compacted deletions from a watch.
     private var hasBrokenAtOnce: Bool = false
-    /// Whether this process has stored a snapshot, or a change file after one.
+    /// Whether this process has stored a snapshot, or any file that follows a snapshot.
     private var hasBegun: Bool = false
     private var stream: ChangeStream = ChangeStream(after: 1)
     private var leases: LeaseCache = LeaseCache()
-    /// The cluster's revision at a probe (a periodic poll of the member), and the probe's time. The age metric takes
-    /// that time once the revision is durable.
+    /// The revision that a periodic poll of the member returned, and the time of that poll. Once the revision is on
+    /// disk, the metric for the backup's age counts from that time.
     private var awaited: (revision: Int64, instant: ContinuousClock.Instant)?
-    /// The oldest probe (a periodic poll of the member) whose revision is not durable yet. Once it is, the probe moves
-    /// to `confirmed`, which the heartbeat reports.
+    /// The oldest poll of the member whose revision is not on disk yet. Once it is, the poll's time moves to
+    /// `confirmed`, the last time at which the backup had all writes.
     private var probed: (revision: Int64, time: Int64, witnessed: Int64)?
     private var confirmed: (time: Int64, witnessed: Int64) = (0, 0)
     private var usersAskedAt: ContinuousClock.Instant = .now
@@ -85,7 +87,7 @@ actor ChangeRecorder {
             let age: Int64 = max(now.time - snapshot.position.time, now.runTime - snapshot.position.runTime)
             status.update {
                 $0.revision = end.position.revision
-                // If the clock is behind the history's end, the snapshot's age is unknown.
+                // If the clock is behind the last recorded time, the snapshot's age is unknown.
                 $0.snapshotAt = now.time < end.position.time ? nil : .now - .milliseconds(age)
             }
         } catch let damage as BackupDamage {
@@ -93,7 +95,7 @@ actor ChangeRecorder {
         }
     }
 
-    /// The start time of the current history, which identifies it.
+    /// The start time of the current recording, which also serves as its ID.
     var history: Int64? { recording?.history }
     var durable: BackupPosition { recording?.durable ?? BackupPosition() }
 
@@ -105,10 +107,11 @@ actor ChangeRecorder {
             marks: snapshot == sufficient ? usersMark : [])
     }
 
-    /// The newest snapshot, or nil if later changes lack the TTL of a lease and so need another snapshot.
+    /// The newest snapshot, or nil if another one is needed because later writes were saved without the TTL of their
+    /// lease.
     var snapshot: BackupHeader? { newest.flatMap { $0.position.revision >= durable.lacksLeasesAt ? $0 : nil } }
 
-    /// Continues the history, or begins a new one if the cluster does not match it.
+    /// Continues the current recording, or begins a new one if the cluster does not match what is recorded.
     /// - Returns: the revision from which to watch.
     func begin(at head: ClusterHead, compacted: Int64) throws -> Int64 {
         if recording?.hasFiles == true {
@@ -117,7 +120,8 @@ actor ChangeRecorder {
             }
         }
         if recording?.hasFiles != true {
-            // A history begins a few revisions back, so that its checksums can later identify an idle cluster.
+            // A new recording begins a few revisions back. Their checksums can later identify the cluster even if it
+            // stays idle.
             let lead: Int64 = hasBrokenAtOnce ? 0 : Int64(ChangeBatch.overlap)
             let revision: Int64 = max(1, head.revision - lead, min(compacted, head.revision))
             let start: Int64 = try writer.nextHistory(at: clock.read().time)
@@ -144,7 +148,7 @@ actor ChangeRecorder {
         confirmed = (0, 0)
     }
 
-    /// Renews the heartbeat. A failure does not stop the recording.
+    /// Rewrites the heartbeat file, which shows that the backup is alive. A failure does not stop the recording.
     func beat(isFinal: Bool = false) {
         guard let recording, recording.hasFiles else { return }
         var beat = Heartbeat(history: recording.history, at: durable, time: clock.read().time)
@@ -159,18 +163,20 @@ actor ChangeRecorder {
     /// The revision that the watch must deliver next. After a reconnection it is one that is recorded already.
     var next: Int64 { stream.next }
 
-    /// Whether the member is proven to continue the history, and all revisions up to `revision` are on disk.
+    /// Whether the member is proven to continue what was recorded before, and all revisions up to `revision` are on
+    /// disk.
     func isDurable(_ revision: Int64) -> Bool { stream.isProven && durable.revision >= revision }
 
-    /// Reads the clock, and returns the time to record for what arrives now, the run time, and the number of clock
-    /// steps so far.
+    /// Reads the clocks. Returns the wall-clock time to record for data that arrives now, the total time that the
+    /// backup has run, and the number of clock jumps so far.
     @discardableResult func stamp() -> (time: Int64, runTime: Int64, steps: Int) {
         let reading: BackupClock.Reading = clock.read()
         let stamped: (time: Int64, step: ClockStep?)? = recording?.stamp(reading)
         if let step = stamped?.step { status.log("warning: \(step)") }
         let now = stamped?.time ?? reading.time
-        // After the clock is set back, an old probe would seem later than new writes, and a restore would conclude that
-        // the cluster was reverted. So probes with a time in the future are dropped.
+        // These are the times of earlier polls of the member. After the clock is set back, such a poll would seem later
+        // than new writes, and a restore would conclude that the cluster was rolled back. So times in the future are
+        // dropped.
         if confirmed.time > now { confirmed.time = 0 }
         if probed?.time ?? 0 > now { probed = nil }
         return (now, reading.runTime, recording?.steps ?? 0)
@@ -186,7 +192,8 @@ actor ChangeRecorder {
         }
     }
 
-    /// Writes a snapshot's mark file after all received changes, and waits until it is durable.
+    /// Writes the file that holds a snapshot's position, users and leases, after all changes received so far. Waits
+    /// until that file is durable.
     func mark(_ snapshot: (tail: [UInt8], time: Int64), with state: MarkedState, asking source: BackupSource)
         async throws -> ChainLink
     {
@@ -253,7 +260,8 @@ actor ChangeRecorder {
         report()
     }
 
-    /// Records that a mark file with new users was written, and that its snapshot was not kept.
+    /// Notes that new users were saved in the file that `link` identifies, and that the snapshot they came from was not
+    /// kept.
     func marked(_ users: UsersVersion, at link: ChainLink) {
         newest?.position.users = users
         sufficient = newest?.name
@@ -266,7 +274,7 @@ actor ChangeRecorder {
     func giveUpUnlessBegun(after error: any Error) throws(UnusableDirectory) {
         let cause: DiskError? = if case BoltError.disk(let cause) = error { cause } else { error as? DiskError }
         guard !hasBegun, let cause else { return }
-        // Expiry may still free space if the directory has older snapshots.
+        // A full disk is not fatal if the directory has older snapshots, because their expiry may still free space.
         if cause.reason == .noSpace,
             (try? writer.location.timelines())?.contains(where: { !$0.snapshots.isEmpty }) == true
         {
@@ -322,7 +330,7 @@ actor ChangeRecorder {
         seal()
         var sealed: [Recording.Pending] = recording?.sealed ?? []
         let wanted: Set<Int64> = Set(sealed.filter { $0.timesToLive == nil }.flatMap(\.batch.leases))
-        // The lookup runs in a new task, because this one may have been cancelled.
+        // The lookup of lease TTLs runs in a new task, because the current task may have been cancelled.
         let found = await Task { await source.timesToLive(of: Array(wanted), until: .now + Self.lastLookupTimeout) }
             .value
             .found
@@ -346,12 +354,12 @@ actor ChangeRecorder {
         recording?.seal()
     }
 
-    /// Writes the sealed batches in order, up to the first one that still waits for the TTLs of its leases.
+    /// Writes the queued batches in order, up to the first one that still waits for the TTLs of its leases.
     private func write() throws {
         while try recording?.writeNext(with: writer) != nil {
             if newest != nil { hasBegun = true }
-            // A new auth revision or origin goes into the heartbeat at once, so that losing the last files cannot hide
-            // it.
+            // A new auth revision or `origin` is copied to the backup's heartbeat file at once, so that a restore still
+            // sees it if the last files are lost.
             let last = writer.heartbeats.last { $0.history == history }?.position
             if last?.origin != durable.origin || last?.users ?? durable.users < durable.users { beat() }
             copy?.wake()

@@ -3,13 +3,15 @@ package import MartletBackupFormat
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Why a new history must begin: the cluster does not continue the current one, or that cannot be proven.
+/// The reason why the backup must begin a new recording: the cluster does not continue the recorded revisions, or that
+/// cannot be proven.
 package struct HistoryBreak: Error {
     let reason: String
 }
 
-/// Groups a watch's events into whole revisions, and proves that they continue a history. For the proof, the watch
-/// starts before the history's end, and must deliver the history's last revisions again with the same checksums.
+/// Groups a watch's events into whole revisions, and proves that they continue what the backup has recorded. For the
+/// proof, the watch starts a little earlier, and must deliver the last recorded revisions again with the same
+/// checksums.
 package struct ChangeStream: Sendable {
     /// The revision that the watch has to deliver next.
     package private(set) var next: Int64
@@ -18,10 +20,11 @@ package struct ChangeStream: Sendable {
     /// The revision whose events may continue in the next fragment of a watch response.
     private var open: RevisionChanges?
 
-    /// Creates the stream for a new history, which has no revisions to compare.
+    /// Creates the stream for a new recording, which has no earlier revisions to compare.
     package init(after revision: Int64) { next = revision + 1 }
 
-    /// Creates the stream that continues a history from `end`, or throws if the cluster cannot be its continuation.
+    /// Creates the stream that continues a recording from `end`. Throws if the cluster's state cannot follow from
+    /// `end`.
     /// - Parameter compacted: the cluster's compaction revision, as far as it is known.
     package init(continuing end: BackupPosition, in head: ClusterHead, compacted: Int64) throws(HistoryBreak) {
         guard head.clusterID == end.clusterID else {
@@ -34,7 +37,8 @@ package struct ChangeStream: Sendable {
         }
         // Older etcd drops deletions at the compaction revision itself, so that revision is not compared.
         expected = end.checksums.suffix(Int(clamping: max(0, end.revision - compacted)))
-        // An empty history needs no proof, since every cluster begins with the same empty store.
+        // At least one recorded revision must be left to compare. A backup that ends at revision 1 needs none, since
+        // every cluster begins with the same empty store.
         guard !expected.isEmpty || (end.revision == 1 && compacted <= 1) else {
             throw HistoryBreak(reason: "the cluster has compacted revision \(end.revision), the backup's last")
         }
@@ -72,7 +76,7 @@ package struct ChangeStream: Sendable {
         if let changes = open.take() { try take(changes, emit: emit) }
     }
 
-    /// Compares a revision with its recorded checksum if the history has it already, and otherwise passes it to `emit`.
+    /// If the revision is already recorded, compares it with its recorded checksum. Otherwise passes it to `emit`.
     /// - Parameter changes: all puts and deletions of revision `next`.
     package mutating func take(_ changes: RevisionChanges, emit: (RevisionChanges) -> Void) throws(HistoryBreak) {
         if let checksum = expected.popFirst() {

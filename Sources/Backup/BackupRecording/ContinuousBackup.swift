@@ -10,9 +10,9 @@ package struct ContinuousBackup: Sendable {
         package var snapshots: Pace
         /// How far back every state can be restored (`--keep`), or nil to use the value from the last start.
         package var retention: Duration?
-        /// How long writes are collected for one change file.
+        /// How long writes are collected before they are saved as one file.
         package var flushInterval: Duration
-        /// How often trial restores run.
+        /// How often the backup tests itself with a trial restore.
         package var trials: Pace
 
         /// Creates the settings. An interval that is nil adapts to the size of the database; see `Pace`.
@@ -30,12 +30,14 @@ package struct ContinuousBackup: Sendable {
     private struct Compacted: Error { let revision: Int64 }
     /// The watch failed, probably because a response exceeded `responseBytes`.
     private struct Oversized: Error {}
-    /// The watch has got past its large responses, and can return to the mode with a size limit.
+    /// Thrown to restart the watch with the usual limit on the size of responses, once it has got past the oversized
+    /// ones.
     private struct CaughtUp: Error {}
 
     /// The largest watch response that the client accepts, which bounds the memory; see `WatchMode`.
     package static let responseBytes: Int = 16 << 20
-    /// The watch stays at least this long in a mode for large responses, since each switch restarts it.
+    /// After the watch has switched to accepting large responses, it stays that way for at least this long, since each
+    /// switch restarts it.
     private static let wideModeTime: Duration = .seconds(60)
     private static let probeInterval: Duration = .seconds(1)
     /// A watch that is behind and silent for this long is restarted. etcd can take a minute for one response.
@@ -193,8 +195,8 @@ package struct ContinuousBackup: Sendable {
         }
     }
 
-    /// Records from one member until something fails. Snapshots are stored only while the watch runs, so that both come
-    /// from the same member and history.
+    /// Records from one member until something fails. Snapshots are stored only while the watch runs, so that snapshots
+    /// and watch events come from the same member and the same cluster.
     private func record(from source: BackupSource, compacted: Int64, _ mode: WatchMode, hasOthers: Bool) async throws {
         var start: ClusterHead = try await source.head()
         if let users = try? await source.users(within: ChangeRecorder.usersTimeout), users.isKnown {
@@ -260,8 +262,8 @@ package struct ContinuousBackup: Sendable {
             }
             try await Task.sleep(for: Self.probeInterval)
             guard mode != .limited, .now - start > Self.wideModeTime, !status.figures.isTakingSnapshot else { continue }
-            // The next watch delivers the last recorded revisions again, so the switch waits until those no longer
-            // include the large ones.
+            // `CaughtUp` restarts the watch with a size limit. A new watch repeats the last recorded revisions, so the
+            // restart waits until the oversized revisions are no longer among them.
             if await recorder.isDurable(max(head.revision, first.revision + Int64(ChangeBatch.overlap))) {
                 throw CaughtUp()
             }

@@ -28,11 +28,12 @@ package struct BackupDestination: Sendable {
 /// Copies a backup's local directory to its remote store: it performs the uploads, checks and removals that `CopyState`
 /// selects. Its methods block, and are thread-safe.
 package final class Copier: Sendable {
-    /// After this many failures in a row, a pass skips its other paths: the store is probably down.
+    /// After this many failures in a row, the remaining paths in a list are skipped, because the remote store is
+    /// probably down.
     private static let failureLimit: Int = 3
     private static let rememberedFailures: Int = 10_000
-    /// The maximum number of files to upload before the directory is read again. The remaining files may have been
-    /// merged by then.
+    /// The maximum number of files to upload before the directory is read again. By then the remaining small files may
+    /// have been merged into one.
     private static let batchLimit: Int = 8
 
     private let directory: String
@@ -91,18 +92,19 @@ package final class Copier: Sendable {
         }
     }
 
-    /// Works out what the remote store can restore of the newest history, and reports that to `onReach`.
+    /// Works out the newest state that can be restored from the remote store, and reports it to `onReach`.
     package func updateRestorableState(_ local: [Timeline]) {
         guarded.withLock { state in
             state.updateRestorableState(newest: local.last?.start)
-            // A store that can restore already has a snapshot, as when the same store is used under a new name.
+            // If a restore from the remote store is possible, the store has accepted a snapshot before, perhaps under
+            // another path or URL.
             if state.reach != nil { firstUpload.succeeded() }
             onReach(state.reach)
         }
     }
 
-    /// Uploads the next files of the newest timeline, in order. After a failure it tries one later file, so that a
-    /// store that rejects one object does not block all others; `sendBacklog` retries that object.
+    /// Uploads the newest files that the remote store lacks, in order. After a failure it tries one later file, so that
+    /// one rejected file does not block all others. `sendBacklog` retries the rejected file.
     /// - Parameter isGone: gets a file that the local directory no longer has.
     /// - Returns: whether there were files to upload.
     @discardableResult package func sendContinuation(_ local: [Timeline], isGone: (String) -> Void = { _ in }) throws
@@ -124,7 +126,7 @@ package final class Copier: Sendable {
         return !paths.isEmpty
     }
 
-    /// Returns those of `beats` that the remote store lacks.
+    /// Returns the heartbeat files in `beats` that have not been uploaded yet.
     func unsent(_ beats: [Heartbeat]) -> [Heartbeat] {
         let sent = guarded.withLock { $0.heartbeats }.values
         return beats.filter { new in
@@ -132,24 +134,26 @@ package final class Copier: Sendable {
         }
     }
 
-    /// Uploads heartbeats, and removes the ones that they replace.
+    /// Uploads heartbeat files, which show that the backup is alive, and removes the older ones that they replace.
     /// - Parameter content: the bytes of each heartbeat's object; see ``RememberedKeep``.
     package func sendHeartbeats(_ beats: [Heartbeat], content: [UInt8] = [10]) throws {
         for var beat in unsent(beats) {
             let (reach, sent) = guarded.withLock { ($0.reach, $0.heartbeats) }
             let earlier = sent.filter { $0.value.history == beat.history }
-            // `stored` never decreases: after the loss of uploaded files, a restore must still see that they existed.
+            // `beat.stored`, the highest uploaded revision, never decreases. If uploaded files are lost, a restore must
+            // still see that they existed.
             let stored = reach.flatMap { $0.history == beat.history ? $0.revision : nil } ?? 0
             beat.stored = earlier.values.map(\.stored).reduce(stored, max)
             change(beat.path) { $0.willSend(beat.path) }
             try destination.store.write(BufferedSource(holding: content), size: Int64(content.count), to: beat.path)
             defer { change(beat.path) { $0.didSend(beat.path, size: Int64(content.count), checksum: 0) } }
-            // Readers take the newest heartbeat, so it does no harm if the store forbids removals.
+            // Readers use only the newest heartbeat file, so it does no harm if the store forbids removing the older
+            // ones.
             try? remove(Array(earlier.keys.sorted().prefix(Self.batchLimit)))
         }
     }
 
-    /// Uploads the newest snapshot, once the store has the change files up to its mark file.
+    /// Uploads the newest snapshot, once the remote store has the recorded writes up to the snapshot's position.
     package func sendSnapshot(_ local: [Timeline]) throws {
         guard let snapshot = guarded.withLock({ $0.unsentSnapshot(of: local) }) else { return }
         let coming: Set<String> = Set(guarded.withLock { $0.continuation(of: local) })
@@ -165,8 +169,9 @@ package final class Copier: Sendable {
         try each(files.map(\.path)) { try byPath[$0].map(send) }
     }
 
-    /// Removes the expired, thinned and merged objects from the remote store.
-    /// - Parameter local: all timelines of the local directory.
+    /// Removes objects from the remote store: expired files, redundant snapshots, and small files that have been
+    /// merged.
+    /// - Parameter local: all files of the local directory.
     package func removeNeedless(before base: Retention.Base?, _ local: [Timeline]) throws {
         try remove(state.needless(before: base, local: local))
     }
@@ -175,8 +180,8 @@ package final class Copier: Sendable {
         try remove(guarded.withLock { $0.repeatedParts(local: local) })
     }
 
-    /// Removes whole histories from the remote store. Their heartbeats are removed last, since an encrypted history can
-    /// be compared with others only by its heartbeats.
+    /// Removes whole recordings from the remote store. Their heartbeat files go last, because those are never
+    /// encrypted, and so are the only way to compare an encrypted recording with others.
     package func remove(_ expired: [Timeline]) throws {
         try remove(expired.flatMap(\.allPaths))
         try remove(expired.flatMap(\.heartbeats).map(\.path))
@@ -208,8 +213,8 @@ package final class Copier: Sendable {
         let ordered = byLastFailure(paths)
         let firstRetry = failures.withLock { failed in ordered.first { failed[$0] != nil } }
         for path in ordered {
-            // The count restarts at the first retried path. Otherwise new objects that a retention policy still locks
-            // would use up the attempts of the older ones.
+            // The count of consecutive failures restarts at the first path that has failed before. Otherwise new
+            // objects that the bucket's retention policy still locks would keep older objects from being retried.
             if path == firstRetry { inRow = 0 }
             guard inRow < Self.failureLimit else { continue }
             do {
@@ -262,8 +267,8 @@ package final class Copier: Sendable {
         change(object) { $0.didSend(object, size: source.size, checksum: source.checksum.value) }
     }
 
-    /// Whether an unencrypted object differs from its local file. This is checked only if no upload record has the
-    /// object's checksum.
+    /// Whether an unencrypted object differs from its local file. This is checked only if no checksum was saved when
+    /// the object was uploaded.
     private func differsFromFile(_ object: String, checksum: UInt32) throws -> Bool {
         guard guarded.withLock({ $0.suffix.isEmpty && $0.uploadRecords[object]?.sent == nil }),
             let file = try? FileSource("\(directory)/\(object)")
@@ -274,7 +279,7 @@ package final class Copier: Sendable {
     }
 
     /// Downloads some objects, and compares them with the checksums from their uploads.
-    /// - Returns: the objects that differ, or nil while the store cannot restore the newest history.
+    /// - Returns: the objects that differ, or nil while the newest recording cannot be restored from the remote store.
     package func readBack(_ local: [Timeline]) throws -> [String]? {
         let history: Int64? = local.last?.start
         guard let objects = guarded.withLock({ $0.beginRound(newest: history) }) else { return nil }

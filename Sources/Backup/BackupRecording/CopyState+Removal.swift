@@ -1,16 +1,17 @@
 package import MartletBackupFormat
 
-// This extension selects the objects to remove from the remote store. A backup removes an object only if the store has
-// its replacement: a merged file, a later snapshot, or an older snapshot with the change files and the mark file.
+// This extension selects the objects to remove from the remote store. An object is removed only if the store has its
+// replacement. A merged file replaces small files. A snapshot is replaced by a later snapshot, or by an older one
+// together with the writes, users and leases recorded since.
 extension CopyState {
-    /// Returns the expired, thinned and merged objects, in the order in which to remove them. It reads local mark
-    /// files.
-    /// - Parameter local: all timelines of the local directory.
+    /// Returns the objects to remove, in order: expired files, redundant snapshots, and small files that have been
+    /// merged. This method reads some local files.
+    /// - Parameter local: all files of the local directory.
     package func needless(before base: Retention.Base?, local: [Timeline]) -> [String] {
         var kept: Set<String> = Set(local.flatMap(\.allPaths).map { $0 + suffix })
-        // A clone of the backup host inherits the original's upload records (`uploadRecords`). If the store has a
-        // heartbeat that we did not upload, another backup still uses that history, so none of its objects are removed,
-        // unless it is our current history.
+        // A clone of the backup host inherits `uploadRecords`, and so takes the original's objects for its own. A
+        // heartbeat file that we did not upload shows that another backup still uses a recording. None of that
+        // recording's objects are removed, unless it is our current recording.
         let beats = (objects ?? [:]).keys.filter { uploadRecords[$0] == nil }.compactMap {
             Heartbeat(path: $0)?.history
         }
@@ -28,7 +29,8 @@ extension CopyState {
         return paths.filter { kept.insert($0).inserted }
     }
 
-    /// Returns the recent change files in the store whose revisions are also in an uploaded merged file.
+    /// Returns the recent small files in the remote store that are redundant, because an uploaded merged file has their
+    /// revisions.
     package func repeatedParts(local: [Timeline]) -> [String] {
         let parts: [String] = recent.filter { $0.value.kind == .changes && isRepeated($0.key, local) }.keys.sorted()
         if parts.isEmpty { return [] }
@@ -36,14 +38,15 @@ extension CopyState {
         return parts.filter { !kept.contains($0) }
     }
 
-    /// Returns the newest intact snapshot in the store that is not newer than `base`. Expiry cannot wait for `base`
-    /// itself, because a full store may never receive it.
+    /// Returns the newest intact snapshot in the remote store that is not newer than the snapshot `base`. Removing
+    /// expired files cannot wait for the upload of `base` itself, because a full store may never accept it.
     private func stored(upTo base: Retention.Base, among own: [Timeline]) -> Retention.Base? {
         var found: Retention.Base?
         for line in own where line.start <= base.history {
             for snapshot in line.snapshots where line.storedPaths(of: snapshot).contains(where: has) {
                 if line.start == base.history, snapshot == base.snapshot { return base }
-                // A snapshot restores nothing without the change files up to its mark file.
+                // A snapshot counts only if the store also has the recorded writes up to the file that marks the
+                // snapshot's position.
                 guard line.start < base.history || snapshot.precedes(base.snapshot),
                     line.files(from: snapshot, toMark: snapshot.link) != nil,
                     found.map({ $0.history < line.start || $0.snapshot.precedes(snapshot) }) ?? true

@@ -1,19 +1,19 @@
 package import MartletBackupFormat
 
-// This extension selects the files to upload. Files of formats 1 and 2 are never uploaded, because without a chain
-// checksum they could be mixed up with the files of a fork.
+// This extension selects the files to upload. Files of backup formats 1 and 2 are never uploaded. Their names have no
+// running checksum, so they could be mixed up with the files of a cloned backup host.
 extension CopyState {
     /// A file that the remote store lacks.
     package struct Unsent {
         package let path: String
-        /// The files that must be uploaded first if this file is a snapshot. Without them, the snapshot would look like
-        /// a separate timeline.
+        /// If this file is a snapshot, the files that must be uploaded before it. Without them, the snapshot would look
+        /// unconnected to the rest of the backup.
         package let after: [String]
     }
 
-    /// Returns the newest timeline's files after the last uploaded one, in order, so that the store never has a gap. A
-    /// merged file counts as uploaded if its last part is. If the store has no file of the timeline, the result starts
-    /// at the newest snapshot.
+    /// Returns the newest files, from the one after the last uploaded file on, in order, so that the remote store never
+    /// has a gap. A merged file counts as uploaded if the last of its inputs is. If no file of this sequence has been
+    /// uploaded, the result starts at the newest snapshot.
     package func continuation(of local: [Timeline]) -> [String] {
         guard let line = local.last, line.isLinked else { return [] }
         func isThere(_ file: BackupName) -> Bool { line.storedPaths(of: file).contains { has($0 + suffix) } }
@@ -54,7 +54,8 @@ extension CopyState {
             path: path, after: line.files(from: file, toMark: file.link)?.flatMap(line.storedPaths) ?? [])
     }
 
-    /// Returns the local files of formats 1 and 2 that the store lacks, and that are never uploaded.
+    /// Returns the local files of the old backup formats 1 and 2 that the remote store lacks. Such files are never
+    /// uploaded.
     package func leftBehind(of local: [Timeline]) -> [String] {
         local.filter { !$0.isLinked }.flatMap { line in (line.snapshots + line.chain).flatMap(line.storedPaths) }
             .filter { !has($0 + suffix) }

@@ -1,8 +1,8 @@
 package import MartletBackupFormat
 internal import MartletStreams
 
-/// The backup's view of its remote store, built from listings and upload records. `Copier` asks it which objects to
-/// upload, verify and remove, and reports the results back.
+/// The backup's view of its remote store, built from listings and from the records of its own uploads. `Copier` asks
+/// this type which objects to upload, verify and remove, and reports the results back.
 package struct CopyState: Sendable {
     /// An upload record: it shows that this backup has uploaded an object, and so may remove that object.
     package struct UploadRecord: Equatable, Sendable {
@@ -13,7 +13,8 @@ package struct CopyState: Sendable {
         }
         /// Whether the stored object is known to differ from what was uploaded.
         package var isUnsound: Bool = false
-        /// The verification round that last downloaded the object, or 0 if this process has not downloaded it.
+        /// The number of the last periodic check that downloaded the object, or 0 if this process has not downloaded
+        /// it.
         fileprivate var round: Int = 0
         private var size: Int64 = 0
         private var checksum: UInt32 = 0
@@ -21,12 +22,12 @@ package struct CopyState: Sendable {
         package init() {}
     }
 
-    /// The newest state of a history that the remote store can restore.
+    /// The newest state of the cluster that can be restored from one recording in the remote store.
     package struct RestorableState: Equatable, Sendable {
         package let history: Int64
         package let revision: Int64
         package let snapshot: BackupName
-        /// The links of the mark files after the snapshot, which may have newer users.
+        /// Identifies the files after `snapshot` that may hold newer users and roles.
         package var marks: Set<ChainLink>
 
         package init(history: Int64, revision: Int64, snapshot: BackupName, marks: Set<ChainLink> = []) {
@@ -42,40 +43,42 @@ package struct CopyState: Sendable {
         }
     }
 
-    /// Each verification round downloads this many older objects at most, and this many bytes of them on average.
+    /// Each periodic check of the remote store downloads at most this many older objects, and on average this many
+    /// bytes of them.
     private static let olderPerRound: (objects: Int, bytes: Int64) = (64, 8 << 20)
-    /// A snapshot larger than `olderPerRound.bytes` is verified only once in this many rounds, since each download is
-    /// billed.
+    /// A snapshot larger than `olderPerRound.bytes` is downloaded only once in this many checks of the remote store,
+    /// since each download is billed.
     private static let snapshotRounds: Int = 48
 
     /// The upload records, by the path of their object.
     package private(set) var uploadRecords: [String: UploadRecord]
     /// The sizes of the store's objects; nil before its first listing.
     package private(set) var objects: [String: Int64]?
-    /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
-    /// history.
+    /// The newest state that can be restored from the remote store, or nil if nothing of the newest recording can be.
     package private(set) var reach: RestorableState?
-    /// The newest history's intact objects in the store, from the snapshot of `reach` on.
+    /// The intact uploaded objects of the newest recording, from its newest restorable snapshot on.
     private(set) var recent: [String: BackupName] = [:]
-    /// The history that `recent` belongs to; nil if `recent` must be rebuilt.
+    /// The start time of the recording whose objects `recent` lists; nil if `recent` must be rebuilt.
     private var recentHistory: Int64?
     /// False when `recent` has changed since `reach` was computed from it.
     private var isReachCurrent: Bool = false
-    /// The timelines in the last listing whose last file was uploaded by another backup, or whose history the local
-    /// directory no longer has.
+    /// The sequences of files in the remote store that this backup does not maintain. Either another backup uploaded
+    /// their last file, or the local directory no longer has their recording.
     package private(set) var foreign: [Timeline] = []
-    /// The timelines in `foreign` that share a history with this directory, because a clone of the host has forked it.
+    /// The sequences of files in `foreign` that branch off this directory's own recordings, because a clone of the host
+    /// wrote them.
     private(set) var forks: [Timeline] = []
-    /// The heartbeats in the store that this directory has sent, by path.
+    /// The heartbeat files (the backup's signs of life) that were uploaded from this directory, by path.
     private(set) var heartbeats: [String: Heartbeat] = [:]
     /// The sizes of the objects that were uploaded while a listing was in flight, and that the listing may not show.
     private var fresh: [String: Int64] = [:]
     /// The objects whose local files are damaged. They are not uploaded before the next listing.
     private var withheld: Set<String> = []
-    /// The change and mark files that were uploaded since the last verification round.
+    /// The files, other than snapshots, that were uploaded since the last periodic check of the remote store.
     private var unread: Set<String> = []
     private var round: Int = 0
-    /// The download budget for older objects, in bytes. A large snapshot makes it negative for many rounds.
+    /// The bytes that the periodic checks may still download of older objects. A large snapshot makes this budget
+    /// negative for many checks.
     private var credit: Int64 = 0
     private(set) var location: BackupLocation
     /// The suffix that an object's path has in addition to its local file's path: `.age` if uploads are encrypted.
@@ -112,8 +115,8 @@ package struct CopyState: Sendable {
                 if has(object) { faulty.append(object) }
                 continue
             }
-            // An object without an upload record was uploaded just before a crash, by an earlier release, or by a
-            // clone.
+            // If this backup has no record of uploading the object, the upload happened just before a crash, or was
+            // made by an earlier release or by a clone of this host.
             var record: UploadRecord = uploadRecords[object] ?? UploadRecord()
             let fits: Bool = suffix.isEmpty ? size == bytes : AgeEncryption.fits(size, plainBytes: bytes)
             if !(record.sent.map { $0.size == size } ?? fits), !record.isUnsound {
@@ -123,7 +126,8 @@ package struct CopyState: Sendable {
             uploadRecords[object] = record
         }
         objects = now
-        // An upload record is kept while the store lists its object or the local file exists, even after a removal.
+        // The record of an upload is kept while the store lists the object or the local file exists, even after the
+        // object was removed.
         uploadRecords = uploadRecords.filter {
             now[$0.key] != nil || local[String($0.key.dropLast(suffix.count))] != nil
         }
@@ -137,7 +141,8 @@ package struct CopyState: Sendable {
         let others = Set(paths.filter { uploadRecords[$0] == nil }.map(BackupName.history(of:)))
             .union(Set(paths.map(BackupName.history(of:))).subtracting(local))
         let own = Set(uploadRecords.keys.map(BackupName.history(of:)))
-        // No file is opened here, so another backup's change files within this history count as a fork.
+        // No file is opened here to see whether it was merged. So small files that another backup has added to one of
+        // our recordings always count as a fork.
         let lines = Timeline.all(paths.filter { others.contains(BackupName.history(of: $0)) }, at: location) {
             !own.contains($0.start) || uploadRecords["\($0.history)/\($1)\(suffix)"] != nil
         }
@@ -149,8 +154,7 @@ package struct CopyState: Sendable {
         forks = lines.filter { isOthers($0) && own.contains($0.start) }
     }
 
-    /// Creates an object's upload record before the upload, since the store may keep the object even if the request
-    /// fails.
+    /// Records an upload before it is sent, since the store may keep the object even if the request fails.
     package mutating func willSend(_ object: String) { uploadRecords[object] = uploadRecords[object] ?? UploadRecord() }
 
     package mutating func didSend(_ object: String, size: Int64, checksum: UInt32) {
@@ -213,12 +217,14 @@ package struct CopyState: Sendable {
                 history: line.start, revision: line.reach(from: snapshot.revision), snapshot: snapshot, marks: marks)
         }.max { $0.revision == $1.revision ? $0.snapshot.precedes($1.snapshot) : $0.revision < $1.revision }
         if let first = found?.snapshot.revision { recent = recent.filter { $0.value.revision >= first } }
-        // While a new history's first snapshot is being uploaded, the previous history still restores.
+        // While a new recording's first snapshot is being uploaded, `reach` keeps its value, because the previous
+        // recording can still be restored.
         if found != nil || reach?.history == history { reach = found }
     }
 
-    /// Selects the objects for a verification round: the unverified ones that the newest state needs, and some of those
-    /// that were verified longest ago. Returns nil while the store cannot restore the history.
+    /// Selects the objects to download for one periodic check. These are the unverified objects that the newest state
+    /// needs, and some of those that were verified longest ago. Returns nil while the recording `history` cannot be
+    /// restored from the remote store.
     package mutating func beginRound(newest history: Int64?) -> [String]? {
         updateRestorableState(newest: history)
         guard let reach, reach.history == history else { return nil }

@@ -2,12 +2,11 @@ internal import FoundationEssentials
 internal import MartletBackupFormat
 internal import MartletStreams
 
-/// The background task that maintains a backup's local directory: it removes expired files, thins out older snapshots,
-/// merges small change files, and checks files for damage (the scrub). It needs neither the cluster nor free disk
-/// space.
+/// The background task that maintains a backup's local directory. It removes expired files and redundant snapshots,
+/// merges small files, and checks files for damage. It needs neither the cluster nor free disk space.
 struct Housekeeping: Sendable {
-    /// The progress of thinning and scrubbing. It is saved in the file `checked`, so that a restart need not read the
-    /// same files again.
+    /// The progress of the searches for redundant snapshots and for damaged files. It is saved in the file `checked`,
+    /// so that a restart need not read the same files again.
     private struct Checked: Codable, Equatable {
         var neededSnapshots: [String] = []
         var scrub: Scrub = Scrub()
@@ -41,8 +40,8 @@ struct Housekeeping: Sendable {
         self.status = status
         self.copy = copy
         merger = ChangeMerger(recipients: recipients)
-        // The time between two kept snapshots is half an interval short of a whole number of intervals, because
-        // snapshots are not taken exactly on time.
+        // Of the older snapshots, one is kept per `span`. The span is half an interval short of a whole number of
+        // snapshot intervals, because snapshots are not taken exactly on time.
         let span: Double = settings.snapshots.least / .milliseconds(1) * (Double(Thinning.usualCount) - 0.5)
         thinning = Thinning(keeping: Thinning.usualCount, span: Int64(min(span, 1e18)))
         checked = (try? JSONDecoder().decode(Checked.self, from: Data(contentsOf: file))) ?? Checked()
@@ -69,7 +68,8 @@ struct Housekeeping: Sendable {
         func attempt(_ what: String, _ work: () throws -> Void) {
             do { try work() } catch { if !(error is CancellationError) { status.failed("cannot \(what): \(error)") } }
         }
-        // `all` has all timelines if a pass over the whole directory is due. Otherwise only recent files are merged.
+        // `all` lists the whole directory if a full pass is due. Otherwise it stays nil, and only recent files are
+        // merged.
         var all: [Timeline]?
         if pass.isDue { attempt("remove expired files") { all = try removeExpired(interrupt) } }
         attempt("thin snapshots") {
@@ -90,12 +90,13 @@ struct Housekeeping: Sendable {
         try? writer.location.store.write(BufferedSource(holding: bytes), size: 0, to: file.lastPathComponent)
     }
 
-    /// Removes the expired files from the local directory, and returns the timelines that are left.
+    /// Removes the expired files from the local directory, and returns the files that are left.
     private mutating func removeExpired(_ interrupt: () throws -> Void) throws -> [Timeline] {
         let now = clock.read()
         let span = keep.milliseconds
         var lines = try writer.location.timelines()
-        // Files of format 1 have run time 0, so they count as written when a later release first started.
+        // A file's age also depends on how long the backup has run since. Files of backup format 1 do not record that,
+        // so they count as written when a later release first started.
         let (removed, damaged) = try retention.removeExpired(
             lines, in: writer, time: now.time - span, runTime: now.runTime - span, interrupt: interrupt)
         for damage in damaged { status.failed("\(damage); keeping older files") }

@@ -7,7 +7,8 @@ package struct Pace: Sendable {
     package let least: Duration
     private let isFixed: Bool
 
-    /// Creates a pace that is fixed at `chosen`, or else adapts to the job's duration and is at least `usual`.
+    /// Creates the schedule of a recurring job. The interval is fixed at `chosen`, or else adapts to the job's duration
+    /// and is at least `usual`.
     /// - Parameter chosen: the operator's interval, if any.
     package init(_ chosen: Duration?, default usual: Duration) {
         least = chosen ?? usual

@@ -46,11 +46,11 @@ package final class ReceivedSnapshot: Sendable {
     }
 
     /// Verifies the snapshot's SHA-256 and every page.
-    /// - Returns: the snapshot's revision, and the users and leases for its mark file.
+    /// - Returns: the snapshot's revision, and its rows of users, roles, leases and alarms.
     package func inspect() throws -> (revision: Int64, rows: [MarkedState.Row]) {
         try streams.withLock { try $0.digest.verify() }
-        // The file is closed first, because on SMB the reader's lock would make the writes fail that are still in the
-        // page cache.
+        // The file is closed before it is opened as a database. On SMB, the database's lock would make the writes that
+        // are still in the page cache fail.
         try file.close()
         let database: Database = try DatabaseFile(file.path, lockTimeout: .zero).open()
         defer { try? database.close() }

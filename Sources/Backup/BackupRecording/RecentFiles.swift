@@ -1,15 +1,17 @@
 internal import MartletBackupFormat
 
-/// Caches the names of the newest timeline's last files: those that the newest state needs, and those that may still be
-/// merged. Frequent work reads this instead of the directory, so its cost does not grow with the backup's age.
+/// Caches the names of the backup's newest files: those that a restore of the newest state needs, and those that may
+/// still be merged. Frequent work reads this cache instead of the directory, so its cost does not grow with the
+/// backup's age.
 struct RecentFiles: Sendable {
-    /// The cache keeps the files of this many milliseconds, the last three minutes. Older files have been merged.
+    /// The cache keeps the files of the last three minutes, in milliseconds. Older small files have already been
+    /// merged.
     private static let span: Int64 = 180_000
     /// The cache is trimmed only when it has more than this many older files.
     private static let slack: Int = 64
 
     private var paths: Set<String>
-    /// The timelines of `paths`; nil after `paths` has changed.
+    /// `paths`, grouped into gapless sequences of files; nil after `paths` has changed.
     private var known: [Timeline]?
 
     init(_ paths: [String]) { self.paths = Set(paths) }
@@ -45,8 +47,8 @@ struct RecentFiles: Sendable {
 
 /// Paces the work that lists a whole backup, so that it takes the same small share of a core at any size.
 struct FullPass: Sendable {
-    /// The pause between two passes for each file in the backup: about 2,000 times the CPU time that one file name
-    /// costs.
+    /// The pause between two listings of the whole backup grows by this much per file. That is about 2,000 times the
+    /// CPU time that one file name costs.
     private static let pausePerFile: Duration = .milliseconds(20)
 
     private var next: ContinuousClock.Instant = .now

@@ -2,8 +2,8 @@ internal import Base
 package import MartletBackupFormat
 internal import MartletBackupRestoring
 
-/// The in-memory end of the history that is being recorded: the position that is on disk, and the queue of files that
-/// wait to be written. Callers `append` revisions, `seal` them into a queued file, and call `writeNext`.
+/// The in-memory state of the recording in progress: the position that is on disk, and the queue of files that wait to
+/// be written. Callers `append` revisions, `seal` them into a queued file, and call `writeNext`.
 package struct Recording: Sendable {
     struct Pending: Sendable {
         var batch: ChangeBatch
@@ -18,8 +18,8 @@ package struct Recording: Sendable {
     var sealed: [Pending] = []
     private var open: ChangeBatch
     private var detector: StepDetector
-    /// Whether the auth revision or `usersCheck` has changed, and the empty mark file that records the change is still
-    /// to be written.
+    /// Whether the auth revision or `usersCheck` has changed, and the empty file whose header records that change is
+    /// still to be written.
     private var owesMark: Bool = false
     /// Whether the users are unknown until the next snapshot, because the cluster may have been reverted to an earlier
     /// state while the backup was disconnected.
@@ -33,7 +33,7 @@ package struct Recording: Sendable {
         detector = StepDetector(after: end.position.time)
     }
 
-    /// Begins a new history, whose first recorded revision is the one after `revision`.
+    /// Begins a new recording, whose first revision is the one after `revision`. `history` is its start time.
     package init(history: Int64, of head: ClusterHead, after revision: Int64, recipients: UInt32) {
         var position: BackupPosition = BackupPosition()
         position.clusterID = head.clusterID
@@ -49,12 +49,13 @@ package struct Recording: Sendable {
         detector = StepDetector(after: 0)
     }
 
-    /// The number of clock steps so far.
+    /// How many times the wall clock has jumped during this recording.
     package var steps: Int { open.position.steps }
     var users: UsersVersion { open.position.users }
     var openBytes: Int { open.byteCount }
 
-    /// Returns the time to record for what arrives now. If the clock has stepped, a clock-step file is queued first.
+    /// Returns the time to record for data that arrives now. If the wall clock has jumped, a file that records the jump
+    /// is queued first.
     package mutating func stamp(_ reading: BackupClock.Reading) -> (time: Int64, step: ClockStep?) {
         let (time, before): (Int64, Int64?) = detector.observe(reading)
         open.position.runTime = reading.runTime
@@ -65,14 +66,14 @@ package struct Recording: Sendable {
         return (time, step.header(history: history, contentBytes: 0).name?.step)
     }
 
-    /// Adds a revision to the open batch.
+    /// Adds a revision to the next file.
     /// - Parameter time: the result of the last `stamp`.
     package mutating func append(_ changes: RevisionChanges, at time: Int64) { open.append(changes, at: time) }
 
-    /// Queues the open batch for writing, unless it is empty.
+    /// Queues the revisions collected so far as one file, unless there are none.
     package mutating func seal() { if !open.isEmpty { add(open) } }
 
-    /// Queues a snapshot's mark file after all received changes.
+    /// Queues the file that holds a snapshot's position, users and leases, after all changes received so far.
     /// - Parameter time: the result of the last `stamp`.
     package mutating func mark(_ snapshot: (tail: [UInt8], time: Int64), with state: MarkedState?, at time: Int64)
         -> ChainLink
@@ -111,7 +112,8 @@ package struct Recording: Sendable {
         if open.isEmpty, sealed.isEmpty { durable.raftIndex = open.position.raftIndex }
     }
 
-    /// Records a new auth revision at once, as an empty mark file, since the snapshot with the new users may fail.
+    /// Records a new auth revision at once, in the header of an empty file, since the snapshot with the new users may
+    /// fail.
     /// - Parameter answer: the cluster's auth revision, or nil from an etcd 3.4 that has users or roles.
     package mutating func observe(_ answer: UsersVersion?, at time: Int64) {
         let hadUsers = open.position.usersCheck == .unsupported || users.revision > 1
@@ -130,23 +132,25 @@ package struct Recording: Sendable {
 
     private mutating func record(_ check: UsersCheck, at time: Int64) {
         let before = exchange(&open.position.usersCheck, with: check)
-        // An idle cluster gets no change file, so a mark file must show from when and until when the users are unknown.
+        // An idle cluster causes no files, so an empty file must record when the users became unknown, and another when
+        // they were known again.
         if check != before, max(check.rawValue, before.rawValue) >= UsersCheck.overdue.rawValue { owesMark = true }
-        // Users may have changed at any time during an outage, so the mark file waits for all missed revisions.
+        // Users may have changed at any time while the backup was disconnected. So the file that records the change
+        // waits until all missed revisions have arrived.
         guard owesMark, open.position.revision >= open.position.outageRevision else { return }
         _ = mark((users.revision.bigEndianBytes, time), with: nil, at: time)
         owesMark = false
     }
 
-    /// Drops the unwritten changes, which the next watch delivers again. Unwritten clock steps are kept.
-    /// - Parameter confirmed: the last time at which the history was known to be complete.
+    /// Drops the unwritten changes, which the next watch delivers again. Unwritten records of clock jumps are kept.
+    /// - Parameter confirmed: the last time at which the backup was known to have all of the cluster's writes.
     package mutating func rewind(for head: ClusterHead, confirmed: Int64) {
         let steps: [ChangeBatch] = sealed.map(\.batch).filter { $0.kind == .step }
         sealed = []
         open = ChangeBatch(after: durable)
         let hasNewUsers = durable.users.isKnown && durable.users < (head.users ?? durable.users)
-        // Without a write after the last change of users, a revert of that change leaves no trace in the keys, and
-        // another change may have taken its auth revision.
+        // The cluster may have been rolled back while the backup was disconnected. If no write followed the last change
+        // of users, the keys would not show that, and another change may have reused the auth revision.
         doubtsUsers =
             !hasNewUsers && durable.users.revision > 1 && (durable.endsWithMark || durable.usersCheck.isInDoubt)
         if hasNewUsers || doubtsUsers { open.position.usersCheck = .overdue }

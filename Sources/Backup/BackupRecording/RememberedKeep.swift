@@ -7,14 +7,15 @@ internal import Synchronization
 /// Remembers the value of `--keep` across restarts, so that a start without the flag does not expire what the last run
 /// kept.
 ///
-/// The value is stored in the file `keep` of the local directory, and in each uploaded heartbeat, where a backup on a
-/// new host finds it. Both hold the milliseconds in decimal.
+/// The value is stored in the file `keep` of the local directory. It is also the content of the heartbeat file that the
+/// backup uploads periodically, where a backup on a new host finds it. Both files hold the milliseconds in decimal.
 final class RememberedKeep: Sendable {
     private static let defaultSpan: Duration = .seconds(24 * 3600)
     private static let fileName: String = "keep"
 
     private let directory: DirectoryStore
-    /// The value from the flag, the file or another backup's heartbeat, or nil while the default applies.
+    /// The value of `--keep`: from the flag, from the last run, or from another backup in the remote store. It is nil
+    /// while the default applies.
     private let chosen: Mutex<Duration?>
 
     /// Loads the remembered value from the directory `path`, or stores a new one there.
@@ -36,12 +37,12 @@ final class RememberedKeep: Sendable {
     var span: Duration { chosen.withLock { $0 } ?? Self.defaultSpan }
     var milliseconds: Int64 { Int64(span / .milliseconds(1)) }
 
-    /// The content of an uploaded heartbeat: the chosen milliseconds, if any, and a line feed.
+    /// The value of `--keep` as it is saved and uploaded: the milliseconds, if a value was chosen, and a line feed.
     var text: [UInt8] { Array((chosen.withLock { $0 == nil } ? "\n" : "\(milliseconds)\n").utf8) }
 
     /// Adopts the longest `--keep` of the other backups in the store, unless this backup has a value of its own.
     /// - Returns: whether ``span`` has changed.
-    /// - Throws: if a heartbeat cannot be read.
+    /// - Throws: if another backup's heartbeat file, which holds its value, cannot be read.
     func inherit(from lines: [Timeline], in store: any FileStore) throws -> Bool {
         guard chosen.withLock({ $0 == nil }) else { return false }
         let spans: [Duration] = try lines.compactMap(\.heartbeats.last).compactMap {

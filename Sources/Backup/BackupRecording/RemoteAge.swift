@@ -2,19 +2,18 @@
 struct RemoteAge {
     private static let pendingLimit: Int = 1024
 
-    /// The start of the last verification round that found no damage.
+    /// The start of the last check of the uploaded files that found no damage.
     var verifiedAt: ContinuousClock.Instant?
-    /// Whether the store also has another cluster's history, so that a restore needs `--history`.
+    /// Whether the remote store also has a backup of another cluster, so that a restore needs `--history`.
     var hasConflictingHistory: Bool = false
-    /// Whether the history of a backup that no longer runs has lost files within `--keep`.
+    /// Whether another backup in the remote store, which no longer runs, has lost files that `--keep` still covers.
     var lacksForeignFiles: Bool = false
-    /// The start time of the newest history of another backup in the last listing.
+    /// The start time of the newest recording by another backup, as of the last listing of the remote store.
     var newestForeign: Int64 = 0
     private var copiedAt: ContinuousClock.Instant?
     /// The instant since which listing the store has failed, or nil if the last listing succeeded.
     private var failingSince: ContinuousClock.Instant?
-    /// The newest state that the store can restore of the newest history, or nil if it can restore nothing of that
-    /// history.
+    /// The newest state that can be restored from the remote store, or nil if nothing of the newest recording can be.
     private(set) var reach: CopyState.RestorableState?
     /// The states that are not uploaded yet, oldest first, each with the last instant at which the cluster was in that
     /// state.
@@ -27,7 +26,8 @@ struct RemoteAge {
     /// Records that the local directory has `state`, and that the cluster was in that state at `instant`.
     mutating func mark(_ state: CopyState.RestorableState, at instant: ContinuousClock.Instant) {
         pending.removeAll { $0.state == state || $0.state.history != state.history }
-        // Dropping every other entry makes the reported age too high, never too low.
+        // To bound the memory, every other entry is dropped. That can make the reported upload lag too high, but never
+        // too low.
         if pending.count >= Self.pendingLimit {
             pending = stride(from: 0, to: pending.count, by: 2).map { pending[$0] }
         }

@@ -6,36 +6,37 @@ internal import MartletPlatformLinux
 internal import Platform
 internal import Synchronization
 
-/// Runs a `Copier` with one thread for each job, so that none waits for another: uploads of change files, heartbeats
-/// and snapshots; listings and older uploads; removals; and verification.
+/// Keeps the remote store up to date by running a `Copier`. Each job has its own thread, so that none waits for
+/// another: uploading new writes, heartbeat files and snapshots; listing the store and uploading older files; removing
+/// files; and verifying uploads.
 final class RemoteCopy: Sendable {
     private struct State {
-        /// The timelines of other backups in a listing, and the listing's time. They are compared with this backup's
-        /// timeline once it has caught up with that time.
+        /// The files of other backups in a listing of the remote store, and the listing's time. They are compared with
+        /// this backup's files once this backup has all writes up to that time.
         var listed: (foreign: [Timeline], at: ContinuousClock.Instant)?
         /// The time of the next listing of the store, or nil to list it at once.
         var nextListing: ContinuousClock.Instant?
         var hasListed: Bool = false
         /// Whether the last listing has succeeded. Removals and snapshot uploads pause after a failed one.
         var isKnown: Bool = true
-        /// Whether the `--keep` of the store's other backups has been read. None of their histories expires before
-        /// that.
+        /// Whether the `--keep` of the other backups in the remote store has been read. Until then, none of their files
+        /// expire.
         var knowsKeep: Bool = false
         var base: Retention.Base?
-        /// The timelines that conflicted with this backup's at the last comparison.
+        /// The names of the recordings in the remote store that conflicted with this backup's at the last comparison.
         var conflicts: [String]?
-        /// The value for `BackupPosition.conflicts`. It is nil until two comparisons in a row have found the same
-        /// conflicting timelines.
+        /// The range of the times at which conflicting backups last reached their cluster; see
+        /// `BackupPosition.conflicts`. It is nil until two comparisons in a row have found the same conflicts.
         var conflictingContacts: ClosedRange<Int64>?
         var predecessor: (history: Int64, fingerprint: UInt64)?
-        /// The expired histories of former backup hosts that are still to be removed.
+        /// The expired recordings of former backup hosts that are still to be removed.
         var expired: [Timeline] = []
-        /// New change files are delayed until this instant, because the last upload was slow.
+        /// The backup delays writing its next file until this instant, because the last upload was slow.
         var busyUntil: ContinuousClock.Instant = .now
         var hasFailed: Bool = false
     }
 
-    /// The longest that a slow upload delays the next change file.
+    /// The longest that a slow upload may delay the writing of the next backup file.
     static let longestDelay: Duration = .seconds(5)
     private static let listingIntervals: ClosedRange<Duration> = .seconds(2)...(.seconds(300))
     /// A larger store is listed less often, so that the cost of listings does not grow with the backup's age.
@@ -53,14 +54,15 @@ final class RemoteCopy: Sendable {
     private let status: BackupStatus
     private let state: Mutex<State> = Mutex(State())
     private let arrivals: DispatchSemaphore = DispatchSemaphore(value: 0)
-    /// A semaphore that is signalled when the local directory has a new heartbeat to upload.
+    /// A semaphore that is signalled when the backup has renewed its heartbeat file, which must then be uploaded.
     let heartbeats: DispatchSemaphore = DispatchSemaphore(value: 0)
 
     var predecessor: (history: Int64, fingerprint: UInt64)? { state.withLock { $0.predecessor } }
     var conflictingContacts: ClosedRange<Int64>? { state.withLock { $0.conflictingContacts } }
     var firstUpload: FirstUpload { copier.firstUpload }
     var hasHeartbeats: Bool { copier.unsent(writer.heartbeats).isEmpty }
-    /// Whether a new change file would only wait for the last upload. A larger file later needs fewer requests.
+    /// Whether a new backup file would only queue behind the last upload. Writing one larger file later needs fewer
+    /// requests.
     var isBusy: Bool { state.withLock { !$0.hasFailed && .now < $0.busyUntil } }
 
     init(
@@ -115,8 +117,8 @@ final class RemoteCopy: Sendable {
     /// Signals that there is a new file to upload.
     func wake() { arrivals.signal() }
 
-    /// Returns the store's timelines that the local directory lacks, or nil if the first listing fails or takes too
-    /// long.
+    /// Returns the remote store's sequences of files that the local directory lacks. Returns nil if the first listing
+    /// fails or takes too long.
     func foreignLines() async throws -> [Timeline]? {
         let end: ContinuousClock.Instant = .now + Self.longestDelay
         while .now < end, state.withLock({ $0.isKnown && !$0.hasListed }) {
@@ -154,7 +156,7 @@ final class RemoteCopy: Sendable {
             state.withLock { $0.hasFailed = true }
             throw error
         }
-        // Pauses for half the time of the upload, so that the removal of merged parts keeps up.
+        // Pauses for half the time of the upload, so that the thread that removes merged small files can keep up.
         let rest: Duration = min((.now - start) / 2, Self.longestDelay)
         state.withLock {
             $0.busyUntil = hasSent ? .now + rest : before
@@ -167,7 +169,8 @@ final class RemoteCopy: Sendable {
     private func compare(_ pass: inout FullPass) throws {
         if state.withLock({ $0.nextListing.map { $0 <= .now } ?? true }) {
             var hasFailed: Bool = true
-            // Uploads may still succeed, but only a listing shows that the store still has a snapshot.
+            // A failed listing is recorded even if uploads still succeed, because only a listing shows that the store
+            // still has a snapshot.
             defer {
                 status.update { $0.remote?.noteComparison(hasFailed: hasFailed) }
                 state.withLock { $0.isKnown = !hasFailed }
@@ -252,7 +255,8 @@ final class RemoteCopy: Sendable {
         for loss in losses { status.failed("older states are lost: \(loss)") }
     }
 
-    /// Reports the timelines that a restore would take instead of this backup's, or that would make it refuse.
+    /// Reports other recordings in the remote store that a restore would prefer to this backup's, or that would make a
+    /// restore refuse to choose.
     private func review() throws {
         guard let (foreign, listedAt) = state.withLock({ $0.listed }),
             foreign.isEmpty || status.figures.completeAt.map({ $0 >= listedAt }) == true
@@ -279,13 +283,14 @@ final class RemoteCopy: Sendable {
                 "\(other.path) is of another cluster, or has changes that this one has lost, so a restore cannot "
                     + "choose: give each cluster its own prefix")
         }
-        // The store has a new fork of this history, as after a rollback of the VM: take a snapshot now, even if idle.
+        // Another copy of this backup has continued the same recording differently, as after a rollback of the VM. Take
+        // a snapshot now, even if the cluster is idle.
         if conflicts.contains(where: { $0.start == history && before?.contains($0.name) != true }) {
             status.update { $0.snapshotAt = nil }
         }
     }
 
-    /// Runs a verification round if one is due, and returns the pause until the next call.
+    /// Downloads and verifies some uploaded files if that is due, and returns the pause until the next call.
     private func readBack() -> Duration {
         do {
             let start: ContinuousClock.Instant = .now

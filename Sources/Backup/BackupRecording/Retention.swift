@@ -10,12 +10,12 @@ package struct Retention: Sendable {
     package struct Base: Equatable, Sendable {
         package let history: Int64
         package let snapshot: BackupName
-        /// The start time of the cluster's first history. Earlier histories are kept, because they may be the only copy
-        /// of another cluster's data.
+        /// The time at which the first recording of this cluster began. Earlier recordings never expire, because they
+        /// may be the only copy of another cluster's data.
         var origin: Int64
 
-        /// Returns the expired paths, in the order in which to remove them. The result is empty if `lines` lack the
-        /// snapshot.
+        /// Returns the paths that expire because they precede `snapshot`, in the order in which to remove them. The
+        /// result is empty if `lines` do not contain `snapshot`.
         package func expired(among lines: [Timeline]) -> [String] {
             let bearing: [Timeline] = lines.filter { $0.start == history && $0.snapshots.contains(snapshot) }
             guard !bearing.isEmpty else { return [] }
@@ -25,7 +25,7 @@ package struct Retention: Sendable {
                 for file in line.files {
                     let isBefore: Bool =
                         file.kind == .snapshot ? file.precedes(snapshot) : file.revision <= snapshot.revision
-                    // Timelines share files, so each is listed only once.
+                    // Forks of a recording share files, so `kept.insert` makes sure that each file is listed only once.
                     guard line.start < history || (isBefore && kept.insert(file).inserted) else { continue }
                     paths += line.storedPaths(of: file)
                 }
@@ -35,16 +35,17 @@ package struct Retention: Sendable {
         }
     }
 
-    /// The snapshot that expiry stops at. Its checksum has been verified.
+    /// The oldest snapshot to keep: only files before it expire. Its checksum has been verified.
     package private(set) var base: Base?
     private var damaged: [Base] = []
 
     package init() {}
 
-    /// Removes the files before the newest intact snapshot that is old enough by both `time` and `runTime`. Neither is
-    /// enough alone: the wall clock can be set, and files copied from another directory have another run time.
+    /// Removes the files before the newest intact snapshot that is old enough by two clocks. `time` is the limit by the
+    /// wall clock, and `runTime` by the total time that the backup has run. Neither is enough alone: the wall clock can
+    /// be set, and files copied from another directory have another run time.
     /// - Parameters:
-    ///   - known: all timelines of the directory; nil to list it.
+    ///   - known: all files of the directory; nil to list it.
     ///   - interrupt: called often; it throws to stop the work.
     /// - Returns: the number of removed files, and the snapshots that were found damaged.
     package mutating func removeExpired(

@@ -3,14 +3,15 @@ internal import MartletBackupRestoring
 
 /// Reads a share of the local files in each round, to find damage before a restore needs them.
 package struct Scrub: Codable, Equatable, Sendable {
-    /// All files are read within this many rounds: a day at the default `--verify-interval`.
+    /// Each check reads a share of the files, so that all are read within this many checks: a day at the default
+    /// `--verify-interval`.
     private static let rounds: Int64 = 48
     private static let leastBytes: Int64 = 4 << 20
 
     /// The last path that was read.
     private var cursor: String = ""
-    /// The error message of each damaged file, by path. These files are read again in each round, until they are
-    /// repaired or expire.
+    /// The error message of each damaged file, by path. Every check reads these files again, until they are repaired or
+    /// expire.
     private var damaged: [String: String] = [:]
 
     package init() {}

@@ -5,8 +5,8 @@ internal import MartletOperations
 internal import Platform
 internal import Synchronization
 
-/// Takes a snapshot, the base backup for later changes, at each interval, when the users have changed, and when the
-/// newest state does not restore. It also runs the trial restores.
+/// Takes the snapshots onto which a restore replays later changes. A snapshot is taken at each interval, when the users
+/// have changed, and when the newest state cannot be restored. This type also tests the backup with trial restores.
 struct SnapshotSchedule: Sendable {
     /// The error for a failed snapshot from one member, after which the backup tries another member. The failure has
     /// been logged.
@@ -119,8 +119,8 @@ struct SnapshotSchedule: Sendable {
         var waited: Duration = .zero
         var hasFailed = true
         defer { rest(after: .now - start - waited, hasFailed: hasFailed) }
-        // Within the interval, a snapshot is due only for its users. Only its mark file is kept, which holds them, so
-        // that snapshots do not fill the disk.
+        // If the last snapshot is recent, this one is taken only because the users have changed. Then just its users
+        // and leases are saved, so that snapshots do not fill the disk.
         let isForUsers: Bool = await recorder.snapshot != nil && isRecent(status.figures.snapshotAt)
         let file: ReceivedSnapshot = try ReceivedSnapshot(for: writer)
         let header: BackupHeader
@@ -144,14 +144,14 @@ struct SnapshotSchedule: Sendable {
         try await blocking { _ in file.discard() }
     }
 
-    /// Schedules the next snapshot so that snapshots take only their share of the time. After a single failure, the
-    /// next attempt follows at once.
+    /// Schedules the next snapshot so that snapshots do not take up too much of the time; see `Pace`. After a single
+    /// failure, the next attempt follows at once.
     private func rest(after took: Duration, hasFailed: Bool) {
         status.update { figures in
             let failedBefore: Bool = exchange(&figures.hasSnapshotFailed, with: hasFailed)
             let rest: Duration = hasFailed && !failedBefore ? .zero : settings.snapshots.rest(after: took)
-            // A change of users cannot be restored until it has a snapshot, so such snapshots may take half of the
-            // time.
+            // New users cannot be restored until a snapshot has captured them. So such snapshots may take up half of
+            // the time: the pause is at most as long as the last snapshot took.
             figures.snapshotRest = (.now - took + rest, .now + min(rest, took))
             if !hasFailed { figures.snapshotInterval = settings.snapshots.interval(after: took) }
             figures.isTakingSnapshot = false
@@ -162,7 +162,7 @@ struct SnapshotSchedule: Sendable {
         instant.map { .now - $0 < status.figures.snapshotInterval } ?? false
     }
 
-    /// Downloads a snapshot, and writes its mark file.
+    /// Downloads a snapshot, and writes the small file that holds its position, users and leases.
     /// - Returns: the header for the snapshot's own file.
     private func mark(
         _ file: ReceivedSnapshot, from source: BackupSource, in history: Int64, users: UsersVersion,
@@ -174,7 +174,8 @@ struct SnapshotSchedule: Sendable {
         guard revision >= position.revision else {
             throw OperationError("the member has sent revision \(revision), and had \(position.revision) before")
         }
-        // A snapshot that is ahead of the change files could hold writes that a revert of the cluster then undoes.
+        // Waits until the watch has recorded the snapshot's revision. A snapshot that is ahead of the watch could hold
+        // writes that a rollback of the cluster then undoes.
         waited = try await ContinuousClock().measure { try await waitUntilDurable(revision) }
         position.revision = revision
         position.checksums = []
@@ -195,8 +196,9 @@ struct SnapshotSchedule: Sendable {
         return header
     }
 
-    /// Runs the lineage check, which compares the snapshot with the earlier histories. If the check fails to complete,
-    /// or the store cannot be listed, the snapshot is stored anyway, and the next snapshot is compared.
+    /// Compares a new snapshot with earlier recordings, to see whether they are of the same cluster. If the comparison
+    /// cannot be completed, or the remote store cannot be listed, the snapshot is stored anyway, and the next one is
+    /// compared.
     private func checkingLineage(_ file: ReceivedSnapshot, at position: BackupPosition) async throws -> BackupPosition {
         let foreign: [Timeline]? = copy == nil ? [] : try await copy?.foreignLines()
         let result: BackupPosition = try await blocking { interrupt in
@@ -220,8 +222,8 @@ struct SnapshotSchedule: Sendable {
         return result
     }
 
-    /// Downloads a snapshot into `file`. Returns the time, the run time and the number of clock steps when its first
-    /// bytes arrived. The snapshot's state is from before that time.
+    /// Downloads a snapshot into `file`. Returns the clocks when its first bytes arrived: the wall-clock time, the
+    /// backup's total run time, and the number of clock jumps. The snapshot's state is from before that time.
     private func receive(_ file: ReceivedSnapshot, from source: BackupSource) async throws -> (Int64, Int64, Int) {
         try await withThrowingTaskGroup(of: (Int64, Int64, Int)?.self) { group in
             group.addTask {

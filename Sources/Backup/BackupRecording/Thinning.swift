@@ -1,19 +1,22 @@
 package import MartletBackupFormat
 
-/// Removes older snapshots that no restore needs: their mark files have the users and leases, and an earlier snapshot
-/// and the change files have the keys. One snapshot is kept per `span`, and another whenever the changes since the last
-/// kept one exceed its size. A replay does not compact, so this keeps a restored database below about twice a
-/// snapshot's size.
+/// Removes older snapshots that no restore needs. Their users and leases are saved separately, and their keys can be
+/// rebuilt from an earlier snapshot and the recorded writes.
+///
+/// One snapshot is kept per `span`. Another is kept whenever the writes since the last kept snapshot exceed its size. A
+/// replay does not compact, so this keeps a restored database below about twice a snapshot's size.
 package struct Thinning: Sendable {
     /// The number of newest snapshots that are always kept. Of the older ones, one is kept per this many snapshot
     /// intervals.
     package static let usualCount: Int = 24
-    /// A snapshot may be replaced by up to this many bytes of changes, however small the snapshot is.
+    /// A snapshot may be removed if replaying up to this many bytes of writes rebuilds it, however small the snapshot
+    /// is.
     private static let leastBytes: Int64 = 16 << 20
 
     private let newest: Int
     private let span: Int64
-    /// The snapshots that must stay. They are remembered, since deciding again would read all files before them.
+    /// The snapshots that were found to be needed. They are remembered, since deciding again would mean reading all
+    /// earlier files.
     package var staying: Set<BackupName> = []
     /// The uncompressed size of each file that has been verified since the last snapshot that stays.
     private var sound: [BackupName: Int64] = [:]
@@ -25,8 +28,8 @@ package struct Thinning: Sendable {
         self.span = span
     }
 
-    /// Removes the snapshots that an earlier snapshot and the change files can replace.
-    /// - Parameter lines: all timelines of the directory.
+    /// Removes the snapshots that can be rebuilt from an earlier snapshot and the recorded writes.
+    /// - Parameter lines: all files of the directory.
     /// - Returns: the number of removed snapshots, and the files that were found damaged. The snapshot after a damaged
     ///   file stays.
     package mutating func thin(_ lines: [Timeline], in writer: BackupWriter, interrupt: () throws -> Void = {}) throws
@@ -37,7 +40,7 @@ package struct Thinning: Sendable {
         staying.formIntersection(all)
         var removed = 0
         var damaged: [BackupDamage] = []
-        // Forks are not thinned: they share files, but need different snapshots.
+        // A recording that has forked keeps all its snapshots: the forks share files, but need different snapshots.
         for line in lines where line.isLinked && lines.count(where: { $0.chain.first == line.chain.first }) == 1 {
             guard var base = line.snapshots.first else { continue }
             for snapshot in line.snapshots.dropFirst().dropLast() where !young.contains(snapshot) {
@@ -84,8 +87,8 @@ package struct Thinning: Sendable {
 }
 
 extension Timeline {
-    /// Returns the files after the snapshot `base`, up to and including the mark file with `link`. Returns nil if one
-    /// of them is missing.
+    /// Returns the files after the snapshot `base`, up to and including the file that marks the position of the
+    /// snapshot with `link`. Returns nil if one of the files is missing.
     func files(from base: BackupName, toMark link: ChainLink?) -> [BackupName]? {
         guard let start = chain.index(reaching: base.revision),
             let end = chain[start...].firstIndex(where: { $0.link == link }), chain[end].kind == .mark,
@@ -94,7 +97,8 @@ extension Timeline {
         let files: ArraySlice<BackupName> = chain[start...end].drop {
             $0.revision <= base.revision && $0.link != base.link
         }
-        // A snapshot that replaces its lost mark file must stay, since it links the files around it.
+        // A snapshot appears in `files` only if the file that marked its position is lost. Such a snapshot must stay,
+        // since it alone connects the files around it.
         return files.isEmpty || files.contains { $0.kind == .snapshot } ? nil : Array(files)
     }
 }

@@ -1,8 +1,9 @@
 internal import MartletPlatformLinux
 internal import Platform
 
-/// Saves the upload records across restarts, one per line. The last line for an object counts. The file is not synced,
-/// because a lost record is rebuilt from the listing and the local file, though without its checksum.
+/// Saves across restarts which objects this backup has uploaded, one record per line. The last line for an object
+/// counts. The file is not synced, because a lost record is rebuilt from the store's listing and the local file, though
+/// without its checksum.
 struct UploadRecordFile: Sendable {
     private let path: String
     private let disk: LinuxDisk = LinuxDisk()

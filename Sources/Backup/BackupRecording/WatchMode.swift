@@ -6,8 +6,8 @@ enum WatchMode: String {
     /// The member splits its responses into fragments, which suits many large values. This is not the default, because
     /// etcd's time to split a response is quadratic in its events: a minute if they are small.
     case fragments = ", in fragments"
-    /// The client accepts responses of any size. This suits the deletion of many keys, which is one revision and is
-    /// held in memory whole in any case.
+    /// The client accepts watch responses of any size. This suits the deletion of many keys at once: that is a single
+    /// revision, which the backup must hold in memory anyway.
     case unlimited = ", without a limit on responses"
     /// The member sends fragments, and the client accepts any size, because a fragment can have as many bytes as the
     /// member allows in a request.
@@ -27,8 +27,8 @@ enum WatchMode: String {
         guard let head = try? await source.head(),
             let after = try? await source.keyCount(at: min(head.revision, revision + Self.revisionsInResponse))
         else { return .fragments }
-        // Looks for a mass deletion. The deleted keys may have been created within the revisions that the watch
-        // delivers again, so the keys are counted at several revisions.
+        // Looks for a mass deletion by comparing counts of keys. A restarted watch repeats some recorded revisions, and
+        // those may have created the deleted keys, so several revisions are counted.
         for earlier in Set([revision, max(revision, durable - 1), durable]).sorted() {
             if let before = try? await source.keyCount(at: earlier), before - after >= Self.manyKeys {
                 return .unlimited

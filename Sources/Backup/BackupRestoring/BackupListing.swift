@@ -3,9 +3,9 @@ package import MartletBackupFormat
 
 /// Lists the ranges of revisions that a backup can restore, and the problems that it finds in the backup's files.
 package struct BackupListing {
-    /// A range of revisions that can all be restored: from a snapshot up to the end of its timeline, or up to a gap.
+    /// A range of revisions that can all be restored: from a snapshot up to the last recorded write, or up to a gap.
     package struct RestorableRange {
-        /// The name of the range's timeline.
+        /// The value of `--history` that selects this range's files for a restore.
         package let history: String
         package let clusterID: UInt64
         package let first: (revision: Int64, time: Int64)
@@ -13,11 +13,11 @@ package struct BackupListing {
         package fileprivate(set) var snapshots: Int = 1
     }
 
-    /// The restorable ranges, grouped by history, oldest first.
+    /// The restorable ranges, grouped by the recording that they belong to, oldest first.
     package private(set) var stretches: [RestorableRange] = []
     /// Messages about damaged or missing files, and about why the newest state does not restore.
     package private(set) var problems: [String] = []
-    /// The names of the histories whose first snapshot is missing or not finished yet.
+    /// The names of the recordings whose first snapshot is missing or not finished yet.
     package private(set) var withoutSnapshot: [String] = []
     package private(set) var steps: [ClockStep] = []
     /// Whether a running backup has removed a snapshot while this listing was being made.
@@ -26,22 +26,23 @@ package struct BackupListing {
     /// Examines the backup at `location`.
     /// - Parameters:
     ///   - verifying: whether to read every file. Otherwise only the names and a few headers are read.
-    ///   - horizon: see `missingFiles`.
+    ///   - horizon: missing files are not reported for recordings that had ended by this time.
     package init(of location: BackupLocation, verifying: Bool, horizon: Int64 = 0) throws {
         try self.init(once: location, verifying: verifying, horizon)
-        // Everything that the first attempt listed has expired meanwhile, so list again.
+        // A running backup has removed every listed snapshot as expired meanwhile, so list again.
         if stretches.isEmpty, isOvertaken { self = try BackupListing(once: location, verifying: verifying, horizon) }
     }
 
-    /// Returns a message for each loss of files that file names and heartbeats show. This needs no decryption key.
-    /// - Parameter horizon: histories that have ended by this time are left out.
+    /// Returns a message for each loss of files that can be seen from file names alone. This needs no decryption key.
+    /// - Parameter horizon: recordings that have ended by this time are left out.
     package static func missingFiles(in lines: [Timeline], horizon: Int64) -> [String] {
         var missing: [String] = []
         for (index, line) in lines.enumerated() where line.lastContact > horizon {
             let others = lines[..<index].filter { $0.start == line.start }
             if let first = line.chain.first, !others.contains(where: { $0.chain.first == first }),
                 let before = others.last(where: { $0.lastRevision <= first.firstRevision }),
-                // A fork with a heartbeat of its own is kept when the files after it expire, so that gap is not a loss.
+                // A gap is no loss if the files before it are a fork with its own heartbeat file (a backup's sign of
+                // life). Such a fork is kept when the files after it expire.
                 !(before.heartbeats.dropLast().contains(where: before.has) && !line.snapshots.isEmpty)
             {
                 missing.append("\(line.gap(after: before.lastRevision))")
@@ -51,7 +52,8 @@ package struct BackupListing {
             if history.allSatisfy({ $0.lastRevision < beat.stored }) {
                 missing.append("the changes up to revision \(beat.stored) are missing in \(line.path)")
             }
-            // Expiry also removes the oldest snapshot's mark file, and may have done so since the last heartbeat.
+            // `beat.base` identifies the oldest snapshot that the backup was keeping. If the file that marks its
+            // position is gone too, the snapshot may simply have expired since.
             let mark = line.chain.first { $0.link?.after == beat.base }
             let hasBase = history.flatMap(\.snapshots).contains { snapshot in
                 mark.map { $0.link == snapshot.link || snapshot.time <= $0.time } ?? true
@@ -100,8 +102,8 @@ package struct BackupListing {
         }
     }
 
-    /// Verifies the files that `add` does not read: mark files, clock-step files, and the change files before the first
-    /// snapshot.
+    /// Verifies the files that `add` does not read: the writes before the first snapshot, and the small files that
+    /// record snapshots' users or clock jumps.
     private mutating func verifyRemainingFiles(of line: Timeline) throws {
         let first: Int64 = line.snapshots.first?.revision ?? .max
         for file in line.chain where file.kind != .snapshot && (file.kind != .changes || file.revision <= first) {
@@ -115,14 +117,15 @@ package struct BackupListing {
         }
     }
 
-    /// Whether a running backup has removed a snapshot since the timeline was listed.
+    /// Whether a running backup has removed `snapshot` since the files of `line` were listed.
     private mutating func hasExpired(_ snapshot: BackupName, of line: Timeline) throws -> Bool {
         let isGone: Bool = try Set(line.storedPaths(of: snapshot)).isDisjoint(with: line.location.store.list())
         isOvertaken = isOvertaken || isGone
         return isGone
     }
 
-    /// Records a problem unless it is known already. Timelines share files, so a problem can be found several times.
+    /// Records a problem unless it is known already. Forks of a backup share files, so a problem can be found several
+    /// times.
     private mutating func note(_ problem: String) { if !problems.contains(problem) { problems.append(problem) } }
 
     private mutating func add(
@@ -145,8 +148,8 @@ package struct BackupListing {
         let first: (revision: Int64, time: Int64) = (snapshot.revision, snapshot.time)
         var stretch: RestorableRange = RestorableRange(
             history: line.name, clusterID: header.position.clusterID, first: first, last: first)
-        // Without verification, only the last two change files are opened. The second to last supplies the end time if
-        // the last is damaged.
+        // Without verification, only the last two files of writes are opened. The second to last supplies the end time
+        // if the last is damaged.
         if !verifying, let skipped = line.changes(after: snapshot.revision).dropLast(2).last {
             stretch.last.revision = skipped.revision
         }
@@ -157,7 +160,8 @@ package struct BackupListing {
                 return true
             }
         } catch let damage as BackupDamage {
-            // The change files after a snapshot expire together with it, so their absence is then no damage.
+            // The files of writes after a snapshot expire together with it, so they are not reported as damaged if it
+            // has expired.
             if try hasExpired(snapshot, of: line) { return }
             note("\(damage)")
         }

@@ -15,11 +15,13 @@ package struct BackupRestore {
     package typealias Point = RestoredPoint
 
     package var target: Target = .newest
-    /// The name of the history or timeline to restore from, or nil to use the one that has the target.
+    /// The value of `--history`, which names the recording to restore from, or nil to use the one that has the wanted
+    /// state.
     package var history: String?
     /// The TTL in seconds for leases that had ended before the backup could ask for their TTL.
     package var fallbackLeaseSeconds: Int64 = 60
-    /// Whether to restore the keys even if the backup lacks the users and roles that the cluster had at the target.
+    /// Whether to restore the keys even if the backup lacks the users and roles that the cluster had at the restored
+    /// point.
     package var acceptsOlderUsers: Bool = false
     /// Whether the restore chooses the revision bump itself, so that the new cluster begins far above every revision of
     /// the backup.
@@ -40,7 +42,8 @@ package struct BackupRestore {
         var reached: Point?
         let newCluster: Restore.NewCluster = try restore.build(from: choice.head.line.path) { database in
             let point: Point = try fill(database, choice, warn, progress)
-            // The cluster may have compacted since the snapshot, to stay below its quota.
+            // A replay keeps every old revision, but the original cluster may have compacted since the snapshot to stay
+            // below its quota. So old revisions are removed if the bump marks them as compacted anyway.
             if restore.revisionBump > 0 {
                 try DatabaseFile(database, lockTimeout: .zero).removeReplacedRows(progress: progress)
             }
@@ -85,7 +88,8 @@ package struct BackupRestore {
         }
         var restore: Restore = restore
         if choosesBump {
-            // Members cannot each choose the bump, because the backup may record more revisions between their restores.
+            // With several members the bump must be given explicitly. Each member could otherwise choose a different
+            // one, because the backup may record more revisions between their restores.
             guard !hasPeers else { throw refusal("all members must get the same --bump-revision") }
             restore.revisionBump = bump
         }
@@ -104,7 +108,8 @@ package struct BackupRestore {
     private func refusalOfTheNewest(_ choice: RestoreChoice) -> RestoreRefusal {
         let reason = "all members must restore the same state: give each the same --revision or --time"
         var refusal = RestoreRefusal(reason, offering: [choice.sources[0]])
-        // The suggestion has no `--history`, which would leave out the later changes that another history has.
+        // The suggested command has no `--history`. That flag would select one recording, and leave out later changes
+        // that only another recording has.
         if case let revision = choice.head.revision, history == nil, choice.sources[0].revision < revision {
             let flags: String = "--revision \(revision)"
             refusal.candidates = [.init(summary: "the newest state", flags: flags, revision: revision)]
@@ -112,8 +117,8 @@ package struct BackupRestore {
         return refusal
     }
 
-    /// Returns the highest revision of all histories. Clients may have seen any of them, including those of a cluster
-    /// from an earlier restore.
+    /// Returns the highest revision anywhere in the backup. Clients may have seen any recorded revision, including
+    /// those of a cluster from an earlier restore.
     private static func lastRevision(in lines: [Timeline]) -> Int64 {
         lines.flatMap { [$0.lastRevision] + $0.heartbeats.map(\.position.revision) }.max() ?? 0
     }
@@ -122,8 +127,8 @@ package struct BackupRestore {
         UInt64(max(0, known - revision)) + Restore.usualBump
     }
 
-    /// Returns the keys in a range as they were at the target, in the form of `DatabaseFile.entries`. To read them, it
-    /// restores the backup into a temporary directory.
+    /// Returns the keys in a range as they were at the chosen revision or time, in the form of `DatabaseFile.entries`.
+    /// To read them, it restores the backup into a temporary directory.
     package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
         Point, [Mvccpb_KeyValue]
     ) {
@@ -139,12 +144,12 @@ package struct BackupRestore {
     /// - Returns: the restored revision.
     package func trialRestore(_ snapshot: BackupName, of line: Timeline, at path: String) throws -> Int64 {
         try Self.extract(line.open(snapshot), to: path, interrupt)
-        // The trial must fail where a restore would refuse because of the directory's other histories.
+        // A trial restore must also fail if a real restore would refuse to choose among the directory's recordings.
         _ = try RestoreChoice.make(.newest, named: nil, at: location) { _ in }
         var point: Point = Point(snapshot, of: line)
         let choice = RestoreChoice(try TimelineEnd(line))
-        // A damaged mark file fails the trial. A change of users that still waits for its snapshot does not, because
-        // the backup's age metric shows it.
+        // The trial restore fails if a file with a later snapshot's users and leases is damaged. It does not fail if
+        // new users still wait for their snapshot, because the backup's age metric shows that.
         for mark in line.marksWithoutSnapshot(after: snapshot) { _ = try MarkedState(reading: line.open(mark)) }
         try advance(&point, in: path, choice) { _, _ in }
         let database: Database = try DatabaseFile(path, lockTimeout: .zero).open()
@@ -176,7 +181,7 @@ package struct BackupRestore {
         }
     }
 
-    /// Restores a timeline's keys up to its first damaged change file.
+    /// Restores the keys of `end` into a database at `path`, and stops before the first damaged file of writes.
     /// - Returns: the restored revision.
     func restoreSoundKeys(of end: TimelineEnd, at path: String) throws -> Int64 {
         var failure = BackupDamage(path: end.line.path, reason: "it has no snapshot")
@@ -189,7 +194,8 @@ package struct BackupRestore {
             var point = Point(snapshot, of: end.line)
             do { try advance(&point, in: path, RestoreChoice(end)) { _, _ in } } catch let damage as BackupDamage {
                 guard !damage.isUnavailable, point.revision < end.revision else { throw damage }
-                // The database may have rows of the damaged file, so start again, and stop before that file.
+                // The database may already have some rows from a damaged file, so start again, and stop before that
+                // file.
                 return try restoreSoundKeys(of: end.upTo(point.revision), at: path)
             }
             return point.revision
@@ -221,8 +227,8 @@ package struct BackupRestore {
         try file.truncate(to: SnapshotReader(path).size)
     }
 
-    /// Replays the changes from `point` up to the target onto `database`. After an error, `point` is the end of the
-    /// last intact file.
+    /// Replays the recorded changes after `point` onto `database`, up to the chosen state. After an error, `point` is
+    /// the end of the last intact file.
     private func advance(
         _ point: inout Point, in database: String, _ choice: RestoreChoice, warn: (String) -> Void = { _ in },
         _ progress: Progress
@@ -236,7 +242,8 @@ package struct BackupRestore {
         if let state = point.users { try replay.adopt(state, usersOnly: true) }
         try choice.advance(&point, progress: progress, interrupt: interrupt) { try replay.add($0, of: $1) }
         try replay.finish(&point, fallbackSeconds: fallbackLeaseSeconds) { [point] in
-            // Unreadable files after the target must not keep the target from being restored.
+            // This lookup reads files from after the restored state. If they are unreadable, the restore must still
+            // succeed.
             do { return try choice.laterTimesToLive(than: point) } catch {
                 warn("the leases of later snapshots cannot be read: \(error)")
                 return [:]

@@ -24,7 +24,7 @@ struct ChangeReplay {
     init(onto path: String) throws {
         var options: Database.Options = Database.Options()
         options.mapCapacity = DatabaseFile.mapCapacity(for: try LinuxDisk().open(path, .read).size())
-        // Syncs are skipped, because nothing uses the file before the restore has synced it.
+        // Commits are not synced, because nothing uses the database before the restore syncs it at the end.
         options.noSync = true
         options.vacuumBytes = 0
         database = try Database.open(path, on: LinuxDisk(), options: options)
@@ -51,9 +51,10 @@ struct ChangeReplay {
         if rows.bytes.count >= Self.commitBytes { try commit { _ in } }
     }
 
-    /// Grants the leases of the changed keys, and counts in `point` how many TTLs were unknown or inferred.
-    /// - Parameter lookUp: returns TTLs in seconds by lease ID. It is called at most once, and only if there is a lease
-    ///   that neither the changes nor the snapshot know.
+    /// Stores the leases of the changed keys, and counts in `point` how many TTLs were unknown or taken from a later
+    /// snapshot.
+    /// - Parameter lookUp: returns TTLs in seconds by lease ID. It is called at most once, and only if a lease's TTL is
+    ///   in neither the replayed changes nor the restored snapshot.
     mutating func finish(_ point: inout RestoredPoint, fallbackSeconds: Int64, lookUp: () -> [Int64: Int64]) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
         var unknown = 0

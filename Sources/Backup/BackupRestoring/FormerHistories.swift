@@ -1,16 +1,17 @@
 package import MartletBackupFormat
 package import MartletOperations
 
-/// The plan of `backup prune`: the initializer selects the histories to remove, and `remove` deletes their files.
+/// The plan of `backup prune`, which removes whole histories. A history is one unbroken recording of a cluster. The
+/// initializer selects the histories, and `remove` deletes their files.
 ///
-/// A history may be removed only if its backup has recorded a clean stop, and another history continues it that either
-/// restores or is replaced in turn. Timestamps can be a reason to keep a history, but never decide which history is
-/// ahead.
+/// A history may be removed only if its backup has recorded a clean stop, and another history continues it. That
+/// successor must be restorable, or be replaced in turn. Timestamps can be a reason to keep a history, but never decide
+/// which history is ahead.
 package struct FormerHistories {
     package enum Selection {
-        /// Selects the histories that no restore to this time or a later one needs.
+        /// Selects the recordings that are not needed to restore this time or a later one.
         case before(Int64)
-        /// Selects histories by name. With `force`, they are removed even if no other history replaces them.
+        /// Selects recordings by name. With `force`, they are removed even if no other recording replaces them.
         case named([String], force: Bool = false)
     }
 
@@ -18,22 +19,23 @@ package struct FormerHistories {
         package let name: String
         package let lastRevision: Int64
         package let endTime: Int64
-        /// The history's files. Snapshots come first, so that an interrupted removal leaves no snapshot without its
-        /// change files.
+        /// The paths of the files to remove. Snapshots come first, so that an interrupted removal leaves no snapshot
+        /// without the writes after it.
         package let paths: [String]
     }
 
-    /// The histories to remove, oldest first.
+    /// The recordings to remove, oldest first.
     package private(set) var histories: [History] = []
-    /// The reasons why selected histories may still be needed. Those histories stay unless their removal is forced.
+    /// The reasons why some of the selected recordings may still be needed. Those recordings stay unless their removal
+    /// is forced.
     package private(set) var doubts: [String] = []
-    /// The state that a restore without a target gives after the removal.
+    /// The newest state that can still be restored after the selected recordings are removed.
     package private(set) var newest: RestoredPoint
     private let store: any FileStore
     private let listed: Set<String>
 
-    /// Makes the plan, and removes nothing. It reads all files of the newest state that stays, and throws if that state
-    /// does not restore.
+    /// Plans which recordings to remove, and removes nothing. It reads all files that the newest remaining state needs,
+    /// and throws if that state cannot be restored.
     package init(_ selection: Selection, at location: BackupLocation, now: Int64) throws {
         store = location.store
         listed = Set(try location.store.list())
@@ -60,8 +62,8 @@ package struct FormerHistories {
         let head = choice.head
         let ends = try lines.map(TimelineEnd.init)
         var kept = [head.line, newest.line]
-        // A backup whose snapshots fail records only that the users changed. Another backup of the same cluster (a
-        // replica) may then have the only copy of the new users, so the replicas are kept.
+        // A backup whose snapshots fail records only that the users changed. Another backup of the same cluster may
+        // then have the only copy of the new users, so all such backups (`replicas`) are kept.
         if newest.users != nil { kept += choice.replicas.map(\.line) }
         let outdated = try head.outdated(among: ends, before: horizon).map(\.line)
         let witnesses = try head.witnesses(among: ends)
@@ -80,7 +82,7 @@ package struct FormerHistories {
             if let doubt { doubts.append("\(line.name) \(doubt)") }
             if !(isNamed || outdated.contains(where: line.isSame)) || (doubt != nil && !force) { kept.append(line) }
         }
-        // The forks of a history share files and heartbeats, so paths that a kept timeline uses must not be removed.
+        // Forks of one recording share files, so a path must not be removed if a fork that is kept uses it.
         var taken = Set(kept.flatMap { $0.allPaths + $0.heartbeats.map(\.path) })
         histories = lines.filter { !kept.contains(where: $0.isSame) }.map { line in
             let paths = (line.allPaths + line.heartbeats.map(\.path)).filter { taken.insert($0).inserted }
@@ -88,9 +90,9 @@ package struct FormerHistories {
         }
     }
 
-    /// Removes the files of the planned histories.
-    /// - Throws: before any removal, if one of those histories has got a new file since the plan was made, or if the
-    ///   history to keep has lost its snapshots.
+    /// Removes the files of the recordings that the plan has selected.
+    /// - Throws: before any removal, if one of those recordings has got a new file since the plan was made, or if the
+    ///   recording to keep has lost its snapshots.
     package func remove(progress: Progress) throws {
         let paths = histories.flatMap(\.paths)
         let others = try Set(store.list()).subtracting(paths)
@@ -109,13 +111,14 @@ package struct FormerHistories {
 }
 
 extension TimelineEnd {
-    /// Returns the earlier timelines of this timeline's cluster that no restore to `horizon` or later needs.
+    /// Returns the earlier recordings of the same cluster that are not needed to restore the time `horizon` or a later
+    /// one.
     func outdated(among ends: [TimelineEnd], before horizon: Int64) throws -> [TimelineEnd] {
         let own = try ends.filter { try continues($0, among: ends) }
         let witnesses = try witnesses(among: ends).map(\.line)
         return own.filter { old in
-            // Restores need an old history until a later history has a snapshot, if the cluster was idle until then. If
-            // the later history has a shorter `--keep`, that snapshot may have expired already.
+            // If the cluster was idle, restores need an old recording until a later recording has its own snapshot.
+            // That snapshot may have expired already if the later recording has a shorter `--keep`.
             let hasSuccessor = (own + [self]).map(\.line).contains { next in
                 let bases = next.snapshots.filter { $0.revision >= old.revision }
                 return next.lastContact > old.line.lastContact && next.start <= horizon
@@ -125,10 +128,11 @@ extension TimelineEnd {
         }
     }
 
-    /// Returns the timelines that must be kept as evidence: without them, a former cluster's history would look like
-    /// this cluster's past, and would expire. No evidence is needed if this timeline itself shows that the former
-    /// cluster was replaced by a restore. Otherwise the evidence is the first timeline that shows the restore, or else
-    /// the one that tells the two clusters apart.
+    /// Returns the recordings that must be kept because they show that another recording is of a former cluster.
+    /// Without them, the former cluster's files would look like this cluster's past, and would expire.
+    ///
+    /// None is needed if this recording itself shows that a restore replaced the former cluster. Otherwise the first
+    /// recording that shows the restore is kept, or else the one that tells the two clusters apart.
     fileprivate func witnesses(among ends: [TimelineEnd]) throws -> [(line: Timeline, former: Timeline)] {
         let own = try ends.filter { try continues($0, among: ends) }
         return try ends.filter { try !continues($0, among: ends) && !showsRestore(of: $0, among: ends) }
@@ -143,8 +147,9 @@ extension TimelineEnd {
         try succession(of: former) == .branches && replaces(former, among: ends)
     }
 
-    /// Whether `other` is an earlier timeline of this cluster. The answer permits a removal, so it needs the backup's
-    /// lineage check (`isLineageChecked`), a recorded predecessor, or equal checksums.
+    /// Whether `other` is an earlier recording of the same cluster. A yes permits removing `other`, so it needs
+    /// evidence: the backup has compared the keys (`isLineageChecked`), has named `other` as its predecessor, or has
+    /// equal checksums.
     private func continues(_ other: TimelineEnd, among ends: [TimelineEnd]) throws -> Bool {
         guard try position?.isLineageChecked == true || hasPredecessor(other) || agrees(with: other) == true else {
             return false
@@ -153,9 +158,9 @@ extension TimelineEnd {
             && inheritor(against: other, among: ends) == nil
     }
 
-    /// Finds a history of this cluster that does not continue `other`, and whose inherited origin dates from between
-    /// the end of `other` and the start of its `successor`. The history that first recorded that origin may have
-    /// expired.
+    /// Looks for a recording of this cluster that shows that it does not continue `other`. That recording must have
+    /// inherited its origin (the first sighting of the cluster) from a time between the end of `other` and the start of
+    /// its `successor`. The recording that made the first sighting may have expired.
     private func inheritor(against other: TimelineEnd, among ends: [TimelineEnd]) throws -> TimelineEnd? {
         guard origin.history != other.origin.history else { return nil }
         let start = try successor(of: other, among: ends).line.start
@@ -172,8 +177,8 @@ extension TimelineEnd {
             return "has revision \(old.revision), and no history that stays is known to continue it"
         }
         if try RestoreChoice.users(at: self) < RestoreChoice.users(at: old) { return "has the newest users and roles" }
-        // Only a final heartbeat shows that the old backup has stopped. A silent one may just be cut off from the
-        // store.
+        // A backup that stops cleanly marks its last heartbeat file as final. Without that mark, the old backup may
+        // just be cut off from the store.
         let hasEnded = old.line.heartbeats.last.map { $0.isFinal && $0.position.revision >= old.revision } == true
         return hasEnded ? nil : "is replaced by \(line.name), but its backup has recorded no stop, and may be running"
     }

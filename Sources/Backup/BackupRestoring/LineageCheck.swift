@@ -7,15 +7,15 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-// The lineage check. An emptied or reverted cluster keeps its ID, and can overtake its old revision while no backup is
-// watching. So the backup compares one snapshot of each history with the history before, and records the result in the
-// origin. See "The lineage check" in docs/formats/backup.md.
+// An emptied or rolled-back cluster keeps its ID, and can overtake its old revision while no backup is watching. So the
+// backup compares one snapshot of each new recording with the recording before, and saves the result in `origin`. See
+// "The lineage check" in docs/formats/backup.md.
 extension BackupPosition {
-    /// Runs the lineage check for the snapshot at this position, and stores the result in `origin`. The origin is
-    /// inherited from the directory's previous history if that history is of the same cluster. It becomes `unrelated`
-    /// if the snapshot contradicts a history that the file names suggest it continues.
-    /// - Parameter contradicts: whether the snapshot contradicts a timeline; see `BackupRestore.isContradicted`.
-    /// - Throws: if a history cannot be compared. `origin` then keeps what it has inherited up to that point.
+    /// Checks whether the snapshot at this position is of the same cluster as earlier recordings, and saves the result
+    /// in `origin`. If the directory's previous recording is of the same cluster, its origin is inherited. The origin
+    /// becomes `unrelated` if file names suggest that the snapshot continues a recording, but the keys contradict that.
+    /// - Parameter contradicts: whether the snapshot contradicts a recording; see `BackupRestore.isContradicted`.
+    /// - Throws: if a recording cannot be compared. `origin` then keeps what it has inherited up to that point.
     package mutating func checkLineage(
         after local: [Timeline], _ foreign: [Timeline], contradicts: (TimelineEnd, _ fork: Int64?) throws -> Bool
     ) throws {
@@ -34,18 +34,19 @@ extension BackupPosition {
             }
             return try own?.agrees(with: end) != true && contradicts(end, fork)
         }
-        // An inherited origin is older than the histories that other hosts have recorded since, so those are compared
-        // with the present state instead.
+        // `first` is the cluster's state when this directory first saw it. Recordings that other hosts have made since
+        // are newer than that, so they are compared with the `present` state instead.
         func isFollowed(_ end: TimelineEnd) -> Bool {
             follows(end, at: (first.history..<start).contains(end.time) ? present : first)
         }
-        // An inherited origin would hide that the cluster has gone back since another host's history.
+        // Checks whether the cluster has gone back since another host recorded it. Inheriting `origin` from an earlier
+        // local recording would hide that.
         let wentBack = try theirs.contains { end in
             try end.position?.clusterID == clusterID && ours.last?.time ?? .max < end.time
                 && end.time + TimelineEnd.skew < start && !isFollowed(end) && own?.agrees(with: end) != true
         }
-        // The lineage check of an earlier history covers the histories that had ended when it began. Histories that no
-        // such check covers are compared here.
+        // An earlier recording that was checked in the same way vouches for all recordings that had ended when it
+        // began. Only those that ended at `covered` or later still need a comparison.
         var covered = Int64.min
         var step = first
         while !wentBack, let previous = ours.last(where: { $0.origin.history < origin.history }),
@@ -56,8 +57,8 @@ extension BackupPosition {
             step = previous.origin
             if previous.position?.isLineageChecked == true { covered = max(covered, previous.line.start) }
         }
-        // A history of Martlet 0.3.0 has no heartbeat, so an unreadable one shows no cluster ID. The call below throws
-        // for such a history.
+        // An unreadable recording of Martlet 0.3.0 shows no cluster ID, because that release wrote no heartbeat file
+        // with the ID in its name. The call below throws for such a recording.
         for end in theirs where end.time >= covered && end.position == nil { _ = try contradicts(end, 0) }
         var hasFormer = origin != first
         for end in theirs.reversed() where end.time >= covered && isFollowed(end) {
@@ -67,7 +68,8 @@ extension BackupPosition {
             if end.position?.isLineageChecked == true { covered = max(covered, end.line.start) }
             hasFormer = true
         }
-        // A cluster may be restored from any earlier history, even from one that a later history has contradicted.
+        // A restored cluster may come from any earlier recording, even from one that a later recording has
+        // contradicted.
         let sources = !hasFormer && first.isRestored ? theirs + ours : []
         let contradictsAll = try sources.reversed().allSatisfy { try isContradicted($0, upTo: first.restoredRevision) }
         if contradictsAll, !sources.isEmpty { origin = first.unrelated }
@@ -86,9 +88,9 @@ extension BackupRestore {
     /// One write to a key. `created` is 0 for a deletion.
     private typealias Write = (revision: Revision, created: Int64, version: Int64)
 
-    /// Whether the database at `path` cannot descend from the timeline `end`. To find out, the timeline is restored
-    /// next to `path`, up to its first damaged change file. An encrypted timeline is compared only by the checksum of
-    /// its last write.
+    /// Whether the database at `path` cannot descend from the recording `end`. To find out, the recording is restored
+    /// next to `path`, up to its first damaged file. An encrypted recording is compared only by the checksum of its
+    /// last write.
     /// - Parameter fork: for a restored cluster, the revision after which its writes may differ.
     /// - Throws: `BackupDamage` if no snapshot is intact, or a file is unavailable.
     package func isContradicted(_ end: TimelineEnd, by path: String, upTo fork: Int64?) throws -> Bool {
@@ -99,8 +101,8 @@ extension BackupRestore {
         let reached = (try? earlier.get()) ?? 0
         var rows = [Revision: Digest]()
         var lastWrite = [UInt8]()
-        // The keys that must have existed at the timeline's end, each with its last write in the database (`ours`) and
-        // in the timeline (`theirs`).
+        // The keys that must have existed at the end of the earlier recording. Each has its last write in the database
+        // at `path` (`ours`) and in the recording (`theirs`).
         var survivors: [Digest: (ours: Write, theirs: Write?)] = [:]
         let compacted = try forEachRow(in: path) { key, write, row in
             let isShared = write.revision.main <= min(reached, fork ?? .max)

@@ -8,7 +8,7 @@ extension MarkedState {
     /// The buckets that a restore keeps, but whose changes a watch does not report.
     private static let buckets: [BackendBucket] = [.alarm, .auth, .authRoles, .authUsers, .lease]
 
-    /// The auth revision and state that `AuthStatus` would have reported when the snapshot was taken.
+    /// The auth revision, and whether authentication was on, in the snapshot that these rows come from.
     var users: UsersVersion {
         func value(_ key: String) -> [UInt8] {
             rows.first { $0.bucket == BackendBucket.auth.nameBytes && $0.key == Array(key.utf8) }?.value ?? []
@@ -23,8 +23,8 @@ extension MarkedState {
         return UsersChecksum(CRC32C.checksum(accounts.flatMap(\.value)), names: names, at: users)
     }
 
-    /// The granted TTL in seconds, by lease ID. Damaged rows are left out, because a target before the damage must
-    /// still restore.
+    /// The granted TTL in seconds, by lease ID. Damaged rows are skipped, because they must not prevent the restore of
+    /// an earlier state.
     package var timesToLive: [Int64: Int64] {
         var seconds: [Int64: Int64] = [:]
         for row in rows where row.bucket == BackendBucket.lease.nameBytes {

@@ -4,7 +4,7 @@ package import MartletOperations
 
 /// Describes the state that a restore has reached, and the files that it came from.
 package struct RestoredPoint {
-    /// The timeline that has the snapshot.
+    /// The sequence of backup files that contains the snapshot from which the restore started.
     let line: Timeline
     package var history: String { line.name }
     /// The ID of the cluster that was backed up.
@@ -14,12 +14,13 @@ package struct RestoredPoint {
     /// The time at which the backup received `revision`.
     package fileprivate(set) var time: Int64
     package fileprivate(set) var changes: Int = 0
-    /// A checksum of the replayed revisions. It tells this state from the same revision of another timeline that starts
-    /// from the same snapshot.
+    /// A checksum of the replayed revisions. It tells apart two forks that start from the same snapshot and reach the
+    /// same revision.
     fileprivate(set) var chain: UInt64 = 0
-    /// The users and leases from the mark file of a later snapshot that is missing. They replace those in `snapshot`.
+    /// The separately saved users and leases of a later snapshot whose own file is missing. They replace those in
+    /// `snapshot`.
     package internal(set) var marked: MarkedState?
-    /// The content of the mark file that has the target's users and roles, if neither `snapshot` nor `marked` has them.
+    /// The users and roles to restore, if neither `snapshot` nor `marked` has the right ones.
     package internal(set) var users: MarkedState?
     /// The number of leases whose TTL is unknown, and that got the fallback TTL.
     package internal(set) var unknownLeases: Int = 0
@@ -36,7 +37,7 @@ package struct RestoredPoint {
 }
 
 extension RestoreChoice {
-    /// Restores from the first timeline in `sources` whose files are intact.
+    /// Tries each sequence of backup files in `sources`, and restores from the first one that is intact.
     /// - Parameters:
     ///   - load: replaces the database by a snapshot.
     ///   - replay: applies the later changes, by calling `advance`.
@@ -57,8 +58,8 @@ extension RestoreChoice {
                 let doubt = try addUsers(to: &point, from: source).map { "users and roles may be outdated: \($0)" }
                 if let doubt, !acceptingOlderUsers {
                     var refusal = RestoreRefusal(doubt, offering: [source], adding: " --accept-older-users")
-                    // A replica that ends before the target would restore only its own keys if `--history` named it, so
-                    // a command without that flag is suggested first.
+                    // `source` ends before the wanted revision, so naming it with `--history` would restore only a part
+                    // of the keys. A command without that flag is therefore suggested first.
                     if source.revision < head.revision, sources[0].line.isSame(as: source.line) {
                         let flags = "--revision \(head.revision) --accept-older-users"
                         let summary = "all keys, from several histories"
@@ -85,18 +86,18 @@ extension RestoreChoice {
         throw refusal
     }
 
-    /// Passes the changes from `point` up to the target to `apply`.
+    /// Passes the recorded changes after `point` to `apply`, up to the chosen state.
     /// - Throws: `BackupDamage`. In that case `point` is the end of the last intact file.
     package func advance(
         _ point: inout RestoredPoint, progress: Progress = { _, _ in }, interrupt: () throws -> Void = {},
         apply: (StoredChanges.Change, StoredChanges) throws -> Void
     ) throws {
-        // A snapshot can arrive before its last changes, and the leases in its mark file fit only the snapshot's own
-        // keys. So the replay goes at least up to that snapshot's revision.
+        // `point.marked` holds the leases of a later snapshot, which can arrive before the watch delivers its last
+        // changes. Those leases fit only that snapshot's keys, so the replay goes at least up to its revision.
         let base = point.revision
         let target = max(head.revision, point.marked?.revision ?? 0)
-        // The snapshot may come from a replica (another backup of the cluster) that ends before the target, so the
-        // replay continues in the target's own timeline.
+        // The restored snapshot may come from another backup of the cluster that ends before `target`. The replay then
+        // continues in `head.line`, which has the rest.
         for var line in [point.line, head.line] where point.revision < target {
             try line.forEachFile(after: point.revision) { file in
                 var next: RestoredPoint = point

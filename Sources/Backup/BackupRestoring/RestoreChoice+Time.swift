@@ -4,7 +4,7 @@ internal import MartletBackupFormat
 // This extension implements point-in-time recovery. The cluster records no times, so all times are by the backup's
 // clock.
 extension RestoreChoice {
-    /// Returns the timeline that has the cluster's state at `time`, cut off at that time.
+    /// Returns the sequence of backup files that has the cluster's state at `time`, cut off at that time.
     static func end(at time: Int64, among all: [TimelineEnd], isNamed: Bool, now: Int64?, _ warn: (String) -> Void)
         throws
         -> TimelineEnd
@@ -15,8 +15,8 @@ extension RestoreChoice {
         for var end in all {
             let line = end.line
             let moments = end.line.moments(at: time)
-            // A history's start time is ahead of the clock if the clock was set back to before the end of an earlier
-            // history in the same directory. Both histories may then contain `time`.
+            // If the clock was set back, a new recording gets a start time after the end of the previous one, which is
+            // ahead of the clock. Both recordings may then contain `time`.
             let isRepeated = !moments.isEmpty && line.start > time && ends.contains { time <= $0.line.endTime }
             guard moments.count <= 1, !isRepeated else {
                 throw RestoreRefusal("the backup's clock has shown that time more than once", offering: all)
@@ -32,8 +32,8 @@ extension RestoreChoice {
         guard !ends.isEmpty else { throw RestoreRefusal(unknown, offering: all) }
         let head = try only(among: ends, now: now)
         for other in all where other.line.start != head.line.start && other.line.start <= time && time < other.time {
-            // Another cluster's history that spans `time` makes the target ambiguous, even if its files of that time
-            // have expired.
+            // If a recording of another cluster spans `time` too, it is unclear which cluster to restore. That holds
+            // even if its files of that time have expired.
             guard !ends.contains(where: { $0.line.start == other.line.start }), try other.agrees(with: head) != true,
                 try other.succession(of: TimelineEnd(head.line)) == nil
             else { continue }
@@ -49,12 +49,12 @@ extension RestoreChoice {
             let ending = "the backup ends at \(RFC3339.text(milliseconds: head.time)), before that time"
             let beats: [Heartbeat] = try all.filter { try $0.line.isSame(as: head.line) || head.isReplica(of: $0) }
                 .flatMap(\.line.heartbeats)
-            // The cluster may have accepted any number of writes since the backup stopped. Old formats have no
-            // heartbeats, so they do not show when it stopped.
+            // The backup's heartbeat files must show that it was still running at `time`. Otherwise it may have missed
+            // any number of writes. Old backup formats have no heartbeats, and so are not checked.
             guard beats.isEmpty || beats.contains(where: { $0.time >= time }) else {
                 var refusal: RestoreRefusal = RestoreRefusal(ending + ", and was not running then", offering: [head])
                 if let now {
-                    // After a step of the clock, a change can be newer than the heartbeats.
+                    // After a jump of the clock, a running backup's last write can be newer than its heartbeat files.
                     let hasJustWritten: Bool = abs(now - head.time) < Heartbeat.timeout
                     refusal.awaitsHeartbeat = beats.contains { $0.isFresh(at: now) || hasJustWritten && !$0.isFinal }
                 }

@@ -1,16 +1,16 @@
 internal import MartletBackupFormat
 
-// The watch does not report users and roles. Snapshots and mark files hold them, and each file's header has the auth
-// revision.
+// This extension finds the users and roles to restore, which a watch does not report. They are in each snapshot, and in
+// a small "mark file" that is written for each snapshot. Every file's header has the auth revision.
 extension RestoreChoice {
-    /// Gives `point` the leases and users of the target, where they differ from those of its snapshot.
+    /// Gives `point` the leases and users of the state to restore, where they differ from those in its snapshot.
     /// - Returns: why the users may be outdated, or nil if they are correct.
     func addUsers(to point: inout RestoredPoint, from source: TimelineEnd) throws -> String? {
         let line = source.line
         let later = line.chain.drop { $0.link != point.snapshot.link }.dropFirst()
         let marks = later.filter { $0.kind == .mark || $0.kind == .snapshot }
-        // A snapshot arrives before its mark file is written, so the first mark file with content after the target can
-        // still describe a state up to the target.
+        // Each snapshot's users and leases are saved in a mark file some time after the snapshot arrives. So the first
+        // such file after the restore target can still describe a state from before the target.
         var unusable: BackupName?
         for mark in marks.prefix(marks.count(where: source.includes) + 2).reversed() where point.marked == nil {
             if let state = try line.state(in: mark) {
@@ -37,8 +37,8 @@ extension RestoreChoice {
         if hasLostMark || ![line, lender.line].allSatisfy(head.line.isSame) {
             if let doubt = try checkStandIn(&point, at: found, from: lender) { return doubt }
         }
-        // A backup that is catching up asks for the auth revision long after the write, so the recorded one may be too
-        // high. A replica can confirm that the older users are correct.
+        // A backup that is catching up asks for the auth revision long after a write, so the recorded one may be too
+        // high. Another backup of the cluster can confirm that the older users are correct.
         let written = try head.line.chain.file(holding: head.revision).flatMap(head.line.header)?.position.users
         if found < written ?? found, try !isConfirmed(point, by: { $0.revision == head.revision }) { return loss }
         if let lost = historyWithOtherUsers { return "\(lost) had others, and its files are missing" }
@@ -49,7 +49,8 @@ extension RestoreChoice {
         for end in replicas where !end.line.isSame(as: line) {
             let mark = try Self.unusableMark(in: end, after: since)
             guard let doubt = try Self.lostMark(in: end, unusable: mark, after: since, found) else { continue }
-            // The source makes up for a replica's lost mark file only if it was following the cluster at the target.
+            // Another backup of the cluster has lost a file that may have recorded new users. `source` rules out such a
+            // change only if it was connected to the cluster at the restore target.
             let wasFollowing =
                 try source.moment.map(line.state(at:))?.isCertain
                 ?? (line.lastRevision > head.revision || line.confirmedTime >= end.time)
@@ -59,12 +60,13 @@ extension RestoreChoice {
         return isNewest ? nil : "the last snapshot before the target is damaged"
     }
 
-    /// Returns the content of the last mark file with this auth revision up to the target, or else of the next one.
+    /// Returns the users that were saved with this auth revision. It prefers the last file up to the restore target,
+    /// and otherwise takes the next one.
     private static func mark(of version: UsersVersion, in end: TimelineEnd) throws -> MarkedState? {
         let marks = end.line.chain.filter { $0.kind == .mark }
         let count = marks.count(where: end.includes)
-        // Later mark files count only up to a reconnection that left the users in doubt. After it, the same auth
-        // revision may stand for other users.
+        // Files after the restore target count only until the backup reconnected to a cluster that may have been rolled
+        // back. After that, the same auth revision may stand for other users.
         let ahead = try marks.dropFirst(count).prefix(2).prefix {
             try end.line.header($0)?.position.usersCheck ?? .reconnected != .reconnected
         }
@@ -72,9 +74,9 @@ extension RestoreChoice {
             .first { $0.users == version }
     }
 
-    /// Checks users that come from an older mark file or from a replica against the checksum that the target's own
-    /// timeline has recorded, because a reverted cluster can reuse an auth revision. If the checksum differs, `point`
-    /// gets the timeline's own users.
+    /// Checks users that were taken from an older file or from another backup, because a rolled-back cluster can reuse
+    /// an auth revision. They are compared with the checksum of the users that `head` has recorded. If it differs,
+    /// `point` gets the users from `head` instead.
     /// - Returns: why the users may be outdated, or nil if they are correct.
     private func checkStandIn(_ point: inout RestoredPoint, at version: UsersVersion, from lender: TimelineEnd) throws
         -> String?
@@ -93,15 +95,15 @@ extension RestoreChoice {
             if files.dropFirst(included).contains(where: line.afterLostMarks.contains) { return conflict }
             let marks = try files.filter { $0.kind == .mark }.suffix(4).compactMap(line.state(in:))
             guard let own = marks.last(where: { $0.usersChecksum == checksum }) else { return conflict }
-            // The checksum in a later mark file may differ without a change of users, because each member of etcd 3.4
-            // hashes a password with its own salt.
+            // Only the first recorded checksum counts. A later one may differ without a change of users, because each
+            // member of etcd 3.4 hashes a password with its own salt.
             guard checksum == recorded[0] else { continue }
             guard head.includes(own.snapshot(nil)) else { return conflict }
             point.users = own
         }
         guard isFromReplica, recorded.isEmpty, try !Self.nextMarkConfirms(point, in: head) else { return nil }
-        // Without a checksum, only a write after the replica's last mark file shows that no revert has undone its
-        // users.
+        // The users come from another backup (`lender`), and there is no checksum to confirm them. Only a write that
+        // `lender` recorded after these users shows that no rollback has undone them.
         if let last = lender.line.chain.last(where: lender.includes), last.kind != .changes,
             last.revision < head.revision, version.revision > 1, head.position?.origin.history != 0
         {
@@ -114,8 +116,8 @@ extension RestoreChoice {
         return try unconfirmed(version, of: point, in: lender)
     }
 
-    /// The name of a later history of which only the heartbeat is left, and which has the target's revision with other
-    /// users.
+    /// The name of a later recording that had the revision to restore, but with other users. Only recordings that have
+    /// lost all files except their heartbeat file are searched.
     private var historyWithOtherUsers: String? {
         guard let end = head.position, end.users.isKnown, end.revision == head.revision else { return nil }
         let later = head.line.orphanedHeartbeats.filter {
@@ -128,15 +130,16 @@ extension RestoreChoice {
         }.map { BackupName.history($0.history) }
     }
 
-    /// Returns the checksum of the users that `point` has, or nil for a snapshot of Martlet 0.3.0 or earlier that lacks
-    /// its mark file.
+    /// Returns the checksum of the users that `point` has. Returns nil if they come from a snapshot of Martlet 0.3.0 or
+    /// earlier, and the separate file with that snapshot's users is lost.
     private static func usersChecksum(of point: RestoredPoint) throws -> UsersChecksum? {
         let ownMark = point.line.chain.first { $0.link == point.snapshot.link }
         return try (point.users ?? point.marked ?? ownMark.flatMap(point.line.state(in:)))?.usersChecksum
             ?? (point.line.header(point.snapshot)?.position.usersChecksum).flatMap { $0 == UsersChecksum() ? nil : $0 }
     }
 
-    /// Returns the last mark file up to the target, if its users can be read neither from it nor from its snapshot.
+    /// Returns the last mark file (a snapshot's separately saved users) up to the restore target, if neither that file
+    /// nor its snapshot is readable.
     private static func unusableMark(in end: TimelineEnd, after time: Int64) throws -> BackupName? {
         guard let mark = end.line.chain.last(where: { $0.kind == .mark && end.includes($0) }), mark.time > time else {
             return nil
@@ -145,8 +148,8 @@ extension RestoreChoice {
         return try end.line.state(in: mark) == nil && snapshot.flatMap(end.line.header) == nil ? mark : nil
     }
 
-    /// Returns why a lost mark file leaves the users in doubt, or nil if it does not. There is no doubt if the next
-    /// readable header or heartbeat shows the same auth revision.
+    /// Returns why the users may be outdated because a file that may have recorded new users is lost, or nil if they
+    /// are not. They are not if the next readable header or heartbeat file shows the same auth revision.
     private static func lostMark(in end: TimelineEnd, unusable: BackupName?, after time: Int64, _ users: UsersVersion)
         throws -> String?
     {
@@ -166,8 +169,8 @@ extension RestoreChoice {
         return isLastLost && users < beat.users ? doubt(end.revision) : nil
     }
 
-    /// Returns why the users are in doubt if the backup's request for the auth revision had failed at the target.
-    /// Returns nil if the next answer or the next snapshot shows that they had not changed.
+    /// Returns why the users may be outdated, if the backup could not get the auth revision at the time to restore.
+    /// Returns nil if the cluster's next answer or the next snapshot shows that the users had not changed.
     private func unconfirmed(_ users: UsersVersion, of point: RestoredPoint, in end: TimelineEnd) throws -> String? {
         var missed: [BackupPosition] = []
         var answer: BackupPosition?
@@ -182,8 +185,8 @@ extension RestoreChoice {
             }
             missed.append(position)
         }
-        // If the cluster never answered again because it was lost, the users count as unchanged: its last changes of
-        // users are lost with it, like its last writes.
+        // If the cluster was lost and never answered again, the users count as unchanged. Any last changes to the users
+        // are lost with the cluster, like its last writes.
         let isSame =
             answer.map { $0.users <= users && !missed.contains(where: $0.contradictsUsers) }
             ?? !missed.contains(where: \.usersCheck.isInDoubt)
@@ -195,7 +198,8 @@ extension RestoreChoice {
         return hasWitness ? nil : "no snapshot has confirmed them since the backup reconnected"
     }
 
-    /// Whether one of the replicas that `isWitness` selects has the same users at the target, with no doubt about them.
+    /// Whether some backup of the cluster is certain to have had the same users as `point` at the restore target. Only
+    /// the backups that `isWitness` selects are considered.
     private func isConfirmed(_ point: RestoredPoint, by isWitness: (TimelineEnd) -> Bool) throws -> Bool {
         guard let used = try Self.usersChecksum(of: point) else { return false }
         return try replicas.filter(isWitness).contains { end in
@@ -205,8 +209,8 @@ extension RestoreChoice {
         }
     }
 
-    /// Whether the first snapshot after the target still had the same users. For etcd 3.4, whose members salt passwords
-    /// differently, only the auth revision is compared.
+    /// Whether the first snapshot after the restore target still had the same users as `point`. For etcd 3.4, whose
+    /// members salt passwords differently, only the auth revision is compared.
     private static func nextMarkConfirms(_ point: RestoredPoint, in end: TimelineEnd) throws -> Bool {
         guard let used = try usersChecksum(of: point) else { return false }
         for mark in end.line.chain where !end.includes(mark) {
@@ -217,7 +221,7 @@ extension RestoreChoice {
         return false
     }
 
-    /// Returns the auth revision that the cluster had reached by the target, as far as this timeline shows.
+    /// Returns the auth revision that the cluster had reached by the restore target, as far as the files of `end` show.
     static func users(at end: TimelineEnd) throws -> UsersVersion {
         let mark = end.line.chain.last { $0.kind == .mark && end.includes($0) }
         let files = [mark, end.line.snapshots.last(where: end.includes)].compactMap(\.self)

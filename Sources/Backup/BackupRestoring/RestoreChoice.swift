@@ -1,8 +1,8 @@
 package import MartletBackupFormat
 internal import MartletOperations
 
-/// Resolves a recovery target to one state of the cluster, and finds the timelines from which that state can be
-/// restored. Create a choice with `make`, and then call `restore`.
+/// Resolves the revision or time to restore to one state of the cluster, and finds the backup files from which that
+/// state can be restored. Create a choice with `make`, and then call `restore`.
 package struct RestoreChoice {
     package enum Target: Equatable {
         case newest
@@ -10,13 +10,14 @@ package struct RestoreChoice {
         /// All writes that the backup had received by this time, in milliseconds since 1970.
         case time(Int64)
 
-        /// Whether the target may be in a fork that ends within a merged file.
+        /// Whether this restore target may lie within the span of `merged`, a file that was merged from small ones. If
+        /// so, a fork that ends within that span may hold the target.
         fileprivate func mayLie(in merged: BackupName) -> Bool {
             switch self {
             case .newest: false
             case .revision(let revision): merged.holds(revision)
-            // A merged file spans a minute of run time, but run time leaves out the pause of a reverted host. So the
-            // margin is an hour.
+            // A merged file spans one minute in which the backup was running, but a rolled-back host may have paused in
+            // that minute. So the margin is an hour.
             case .time(let time): abs(merged.time - time) <= 3_600_000
             }
         }
@@ -26,23 +27,25 @@ package struct RestoreChoice {
     static let severalClusters: String =
         "the histories may be of several clusters, as after a rehearsal, or when a cluster was emptied or reverted"
 
-    /// The timeline that defines the state, up to the target. It may lack a snapshot.
+    /// The sequence of backup files that defines the state to restore, cut off at that state. It may lack a snapshot.
     let head: TimelineEnd
-    /// All timelines that have the same writes, up to the target, including `head`.
+    /// All sequences of backup files that have the same writes up to the restore target, including `head`.
     private(set) var replicas: [TimelineEnd]
-    /// The replicas that have a snapshot, in the order in which a restore tries them. There is at least one.
+    /// The elements of `replicas` that have a snapshot, in the order in which a restore tries them. There is at least
+    /// one.
     package private(set) var sources: [TimelineEnd]
-    /// All timelines with the same cluster ID as `head`, not cut off at the target.
+    /// All sequences of backup files with the same cluster ID as `head`, including their files after the restore
+    /// target.
     private(set) var linesOfCluster: [Timeline] = []
 
-    /// Chooses the state at the end of one timeline, without looking at others.
+    /// Chooses the state at `end`, without considering any other backup files.
     init(_ end: TimelineEnd) {
         head = end
         replicas = [end]
         sources = [end]
     }
 
-    /// Chooses the state that `target` means among `lines`.
+    /// Finds the state for `target` in the backup files `lines`.
     /// - Parameter name: the value of `--history`.
     /// - Throws: `RestoreRefusal`.
     init(_ target: Target, named name: String?, among lines: [Timeline], now: Int64?, _ warn: (String) -> Void) throws {
@@ -60,8 +63,8 @@ package struct RestoreChoice {
         let whole = try TimelineEnd(head.line)
         linesOfCluster = all.filter { $0.position?.clusterID == head.position?.clusterID }.map(\.line)
         for other in all where !other.line.isSame(as: head.line) {
-            // A backup that encrypts for another key may have died before it wrote a heartbeat with the checksum of its
-            // last revision. Its timeline is then matched by revision and time.
+            // A backup whose files we cannot decrypt shows its last checksum only in its heartbeat file, and may have
+            // died before renewing that file. Such a backup is matched by revision and time instead.
             guard try whole.agrees(with: other) ?? whole.endsUnread(like: other), try other.isReplica(of: whole)
             else { continue }
             var end = other.upTo(head.revision)
@@ -70,7 +73,8 @@ package struct RestoreChoice {
             if reached.revision < head.revision, try head.hasUndone(Self.users(at: reached), of: reached) { continue }
             if (end.moment == nil) == (head.moment == nil) { replicas.append(end) }
         }
-        // All members must start from the same snapshot, so the order ignores which running backup is ahead.
+        // All members must restore from the same snapshot, so this ranking ignores how far each running backup has got
+        // beyond the restore target.
         func rank(_ end: TimelineEnd) -> (Int64, Int64, Int64) {
             (end.revision, end.line.chain.last { $0.kind == .mark && end.includes($0) }?.time ?? 0, end.line.start)
         }
@@ -84,10 +88,10 @@ package struct RestoreChoice {
         throw RestoreRefusal(gap ?? "the snapshot is missing in \(head.line.path), or not finished", offering: all)
     }
 
-    /// Lists the location, and chooses the state that `target` means. A running backup may change files meanwhile, so
-    /// after a refusal the location is listed again.
-    /// - Parameter now: the present time, to tell which heartbeats are fresh.
-    /// - Returns: the choice, and all timelines at the location.
+    /// Lists the backup files at `location`, and finds the state for `target`. A running backup may change files
+    /// meanwhile, so the files are listed again if no safe choice is found.
+    /// - Parameter now: the present time, to tell which backups are still running.
+    /// - Returns: the choice, and all sequences of files at the location.
     package static func make(
         _ target: Target, named name: String?, at location: BackupLocation, now: Int64? = nil, _ warn: (String) -> Void
     ) throws -> (choice: RestoreChoice, lines: [Timeline]) {
@@ -110,14 +114,15 @@ package struct RestoreChoice {
         }
     }
 
-    /// Returns the one timeline that no other replaces, and throws `RestoreRefusal` unless there is exactly one.
+    /// Returns the element of `ends` that no other supersedes. Throws `RestoreRefusal` unless there is exactly one.
     static func only(among ends: [TimelineEnd], now: Int64?) throws -> TimelineEnd {
         let current = try TimelineEnd.current(among: ends, now: now)
         guard current.count == 1 else { throw RestoreRefusal(severalClusters, offering: ends) }
         return current[0]
     }
 
-    /// Refuses to take the end of `head` as the newest state if a heartbeat shows that there was a later state.
+    /// Throws if `head` is not really the newest state, because a backup's heartbeat file shows that a later state
+    /// existed.
     static func checkNothingFollows(_ head: TimelineEnd, among all: [TimelineEnd]) throws {
         for end in all {
             guard let stored = end.line.heartbeats.last?.stored, stored > head.revision, try head.isReplica(of: end),
@@ -131,7 +136,8 @@ package struct RestoreChoice {
             throw RestoreRefusal("the files up to revision \(beat.stored) are missing in \(name)", offering: [head])
         }
         let end = head.position ?? BackupPosition()
-        // A reverted or cloned backup of an idle cluster writes heartbeats, but no file that would fork the history.
+        // A rolled-back or cloned backup of an idle cluster writes no data files, so only its heartbeat files can show
+        // the fork.
         for beat in head.line.heartbeats where beat.position.revision > head.line.steps.last?.revision ?? 0 {
             if !head.line.has(beat), all.contains(where: { $0.line.has(beat) }) { continue }
             let hasOtherUsers = beat.position.users < end.users || end.contradictsUsers(of: beat.position)
@@ -141,15 +147,16 @@ package struct RestoreChoice {
         }
     }
 
-    /// Returns the timeline that has `revision`, cut off there. A revision identifies a state only if all clusters and
-    /// forks that may have reached it had the same writes up to it.
+    /// Returns the sequence of backup files that has `revision`, cut off there. It throws if the revision is ambiguous,
+    /// because clusters or forks may have reached it with different writes.
     private static func end(with revision: Int64, among all: [TimelineEnd], isNamed: Bool, now: Int64?) throws
         -> TimelineEnd
     {
         let bases = all.filter { $0.line.snapshots.first?.revision ?? .max <= revision }
         var holders = bases.filter { revision <= $0.revision }
         if holders.isEmpty {
-            // A timeline without a snapshot is restored onto that of a replica.
+            // Recorded writes without a snapshot of their own can be replayed onto a snapshot from another backup of
+            // the cluster.
             let bare = all.filter { $0.line.snapshots.isEmpty && $0.line.chain.file(holding: revision) != nil }
             holders = try bare.filter { try bases.contains(where: $0.isReplica) }
         }

@@ -16,7 +16,8 @@ package struct RestoreRefusal: Error, CustomStringConvertible {
 
     package internal(set) var reason: String
     package internal(set) var candidates: [Candidate] = []
-    /// Whether a backup seems to be running, so that its next heartbeat may remove the reason for the refusal.
+    /// Whether a backup seems to be running, so that the refusal may go away once that backup renews its heartbeat
+    /// file.
     var awaitsHeartbeat: Bool = false
 
     init(_ reason: String, offering ends: [TimelineEnd], adding flag: String = "") {

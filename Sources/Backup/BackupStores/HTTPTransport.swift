@@ -26,8 +26,8 @@ package final class HTTPTransport: Sendable {
     /// the same amount of unsent data.
     private static let pieceBytes: Int = 128 << 10
 
-    /// The HTTP client for one host. Each host needs its own, because AsyncHTTPClient accepts neither a custom resolver
-    /// nor exceptions from its proxy, but does accept a fixed address.
+    /// The HTTP client for one host. Each host needs its own, because AsyncHTTPClient has no hook for a custom resolver
+    /// and no list of hosts that bypass its proxy. It can only be given a fixed address.
     private final class Route: Sendable {
         let client: HTTPClient
         let expiry: ContinuousClock.Instant = .now + .seconds(60)
@@ -38,8 +38,8 @@ package final class HTTPTransport: Sendable {
             var options: HTTPClient.Configuration = options
             let host = request.host.filter { !"[]".contains($0) }
             let port = request.port
-            // The TLS files are loaded now, because a connection that had to wait for them would pass undecrypted bytes
-            // to the HTTP decoder.
+            // The certificate files are loaded now. A connection that had to wait for the files would pass undecrypted
+            // bytes to the HTTP decoder.
             try tls?.ready(on: MultiThreadedEventLoopGroup.singleton.next()).wait()
             // AsyncHTTPClient sends no request on a connection before this initializer has succeeded.
             options.http1_1ConnectionDebugInitializer = { HTTPTransport.prepare($0, to: host, tls: tls) }
@@ -104,9 +104,9 @@ package final class HTTPTransport: Sendable {
         }
     }
 
-    /// Rewrites an `https` request as `http`, so that ``prepare(_:to:tls:)`` can put ``ClientTLS`` below the
-    /// connection. AsyncHTTPClient's own TLS accepts a certificate for the socket's address under any host name, and
-    /// takes no custom verifier.
+    /// Rewrites an `https` request as `http`, so that ``prepare(_:to:tls:)`` can add our own ``ClientTLS`` to the
+    /// connection. AsyncHTTPClient's TLS is avoided because it accepts a certificate for the socket's IP address under
+    /// any host name, and takes no custom verifier.
     private static func withoutTLS(_ request: HTTPClient.Request) throws -> HTTPClient.Request {
         let rest: Substring = request.url.absoluteString.dropFirst("https://".count)
         let authority: Substring = rest.prefix { !"/?#".contains($0) }
@@ -135,7 +135,8 @@ package final class HTTPTransport: Sendable {
             let origin: String = "\(request.scheme)://\(request.host):\(request.port)"
             let known: Route? = routes.withLock { $0[origin] }.flatMap { $0.expiry > .now ? $0 : nil }
             let route: Route = try known ?? Route(for: request, options, tls: request.useTLS ? tls : nil)
-            // After a failure without a response, the route is dropped, so that the host's name is resolved again.
+            // After a failure without a response, the cached client for this host is dropped, so that the host's name
+            // is resolved again.
             defer { withExtendedLifetime(route) { routes.withLock { $0[origin] = exchange.hasHead ? route : nil } } }
             exchange.noteProgress()
             let task: HTTPClient.Task<Void> = route.client.execute(

@@ -36,7 +36,8 @@ final class S3Requests: Sendable {
         let expecting: Int
     }
 
-    /// The values for signing requests that the store's error responses can correct: the region, and the clock's skew.
+    /// The region and the clock skew with which requests are signed. Both are corrected from the store's error
+    /// responses.
     private struct Corrections: Equatable {
         var region: String
         /// The milliseconds by which the store's clock is ahead.
@@ -137,8 +138,8 @@ final class S3Requests: Sendable {
         }
     }
 
-    /// Makes one attempt at a request. Each attempt uses the current credentials, so a multipart upload can outlast the
-    /// ones that it began with.
+    /// Makes one attempt at a request. Each attempt uses the current credentials, so a multipart upload can continue
+    /// after its first credentials expire.
     private func attempt(_ request: Request, number: Int) throws -> Outcome {
         let credentials: S3Settings.Credentials
         do { credentials = try supply.current() } catch {
@@ -191,8 +192,8 @@ final class S3Requests: Sendable {
     private func limits(of request: Request, attempt: Int) -> (silence: Duration, whole: Duration) {
         let whole: Duration =
             timeouts.silence + .seconds((request.body.count + request.expecting) / S3Timeouts.leastBytesPerSecond)
-        // The idle timeout does not apply while the other side may be working: a store sends nothing while it joins the
-        // parts of an upload, nor does a proxy that has received a whole body and forwards it slowly.
+        // The idle timeout does not apply while the other side may be working silently. A store does that while it
+        // joins the parts of an upload. So does a proxy that has received a whole body and forwards it slowly.
         let mayBeWorking: Bool = request.method == .POST || request.method == .PUT && attempt >= Self.leastAttempts
         return (mayBeWorking ? whole : min(whole, timeouts.silence * min(attempt, Self.leastAttempts)), whole)
     }

@@ -9,8 +9,8 @@ package struct S3Timeouts: Sendable {
     /// How long a request is retried if the store is busy or has stopped answering. Giving up would waste a restore or
     /// an upload.
     package var busy: Duration = .seconds(30)
-    /// How long a request is retried if the store has never answered, in which case its address is more likely mistyped
-    /// than the store down.
+    /// How long a request is retried if the store has never answered. A mistyped address is then more likely than an
+    /// outage.
     package var unknown: Duration = .seconds(5)
     /// The timeout of each request to a provider of credentials.
     package var provider: Duration = .seconds(10)

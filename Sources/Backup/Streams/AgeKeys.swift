@@ -16,7 +16,8 @@ package struct AgeRecipient: Sendable {
             throw MalformedBytes("a recipient is `age1` and 58 more characters; other types of keys are not supported")
         }
         self.bytes = bytes
-        // A trial encryption rejects a curve point of low order, which would give no shared secret.
+        // Encrypting a dummy key shows whether this public key is usable. A curve point of low order fails, because it
+        // gives no shared secret.
         guard (try? AgeHeader.stanza(SymmetricKey(size: .bits128), for: self)) != nil else {
             throw MalformedBytes("the recipient is no usable key")
         }

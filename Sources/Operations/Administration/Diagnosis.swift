@@ -119,8 +119,8 @@ extension Examination {
         }
         let id: String = String(subject.id, radix: 16)
         let replaced: String = subject.id == 0 ? "ID" : id
-        // A member in quarantine refuses logins, so it may give no status. Its metrics may be on another port, so both
-        // the metrics and the status are checked.
+        // A member that is quarantined for having diverged data refuses logins, so it may give no status. Its metrics
+        // may be on another port. So both the metrics and the status are checked.
         if subject.metrics?["martlet_backend_damaged"] == 1 {
             add(
                 .error, "corruption", "has a damaged page in its database",
@@ -182,8 +182,8 @@ extension Examination {
 
     private func timing(of subject: Subject) -> [Finding] {
         var found: [Finding] = []
-        // The member whose clock is wrong differs from all its peers, so the smallest difference counts. If its clock
-        // is far off, it rejects our certificate, and only its peers' metrics show the difference.
+        // A member with a wrong clock differs from all its peers, so its smallest difference counts. If its clock is
+        // far off, it rejects our certificate, and only its peers' metrics show the difference.
         let name: String = "martlet_network_peer_clock_difference_seconds"
         let seen: [Double] = subjects.compactMap { $0.metrics?["\(name){To=\"\(String(subject.id, radix: 16))\"}"] }
         let differences: [Double] = subject.metrics?.all(name) ?? seen.map { -$0 }
@@ -236,8 +236,8 @@ extension Examination {
         ]
     }
 
-    /// The note about members without a quota reserve. One such member is enough to raise the NOSPACE alarm for the
-    /// whole cluster.
+    /// The finding about members that run without `--quota-policy=reserve`. One such member is enough to raise the
+    /// NOSPACE alarm for the whole cluster when it reaches its quota.
     private var quotaPolicy: [Finding] {
         let reserves: [(name: String, bytes: Double)] = subjects.compactMap { subject in
             guard subject.metrics?["etcd_server_quota_backend_bytes"] != 0 else { return nil }
@@ -303,7 +303,8 @@ extension Examination {
             case let kept = revision - max(compacted, 0),
             kept >= max(Self.longHistory, 2 * (highest("keys_total") ?? 0))
         else { return [] }
-        // A restart resets the metric with the time of the last compaction, so the start time counts as a lower bound.
+        // A restart resets the metric for the time of the last compaction. So the time without a compaction counts at
+        // most from the earliest start of a member's process.
         let start: Double = known.compactMap { $0["process_start_time_seconds"] }.min() ?? 0
         let last: Double = max(highest("db_compaction_last") ?? 0, start)
         guard compacted <= 0 || Double(now) - last > Double(Self.day) else { return [] }

@@ -11,10 +11,11 @@ extension Examination {
         package var endpoint: String
         package var version: String = ""
         package var list: Etcdserverpb_MemberListResponse?
-        /// The revisions of linearizable reads in two rounds. The second round begins when the first has ended at all
-        /// endpoints.
+        /// The revisions that two linearizable reads at this endpoint returned. The second read begins only after the
+        /// first has ended at all endpoints.
         package var revisions: [Int64] = []
-        /// The reason why the first read failed. It stays nil if the user only lacks permission.
+        /// The reason why the first linearizable read at this endpoint failed. It stays nil if the user only lacks
+        /// permission.
         package var readFailure: String?
         /// The hash of the keys and values at a revision that all endpoints have.
         package var hash: Etcdserverpb_HashKVResponse?
@@ -27,7 +28,7 @@ extension Examination {
         package init(endpoint: String) { self.endpoint = endpoint }
     }
 
-    /// The maximum number of attempts at a comparison that a compaction or a change of users disturbs.
+    /// How often a comparison of the members is attempted if a compaction or a change of users disturbs it.
     private static let attempts: Int = 3
 
     static func views(of contacts: [Contact]) async -> [View] {
@@ -72,9 +73,9 @@ extension Examination {
         for _ in 0..<attempts {
             let revisions: [Int64?] = await each(clients) { try? await $0.range((Data([0]), Data())).header.revision }
             let common: Int64 = revisions.compactMap(\.self).min() ?? 0
-            // At the compacted revision itself, members answer from their record of that compaction if they have one,
-            // and older releases of etcd refuse. So if the revision has not moved since the last attempt, the request
-            // asks for the newest revision (0) instead.
+            // If the revision has not moved since the last attempt, ask for the newest revision (0) instead of naming
+            // it. It may be the compaction revision, for which members answer with the hash that they saved during the
+            // compaction, and older releases of etcd refuse.
             let asksForNewest: Bool = common == formerRevision
             formerRevision = common
             let request: Etcdserverpb_HashKVRequest = .with { $0.revision = asksForNewest ? 0 : common }
@@ -83,7 +84,8 @@ extension Examination {
                     return (nil, (error as? ClientError)?.code == .compacted)
                 }
             }
-            // A write since the read above would make the members hash different revisions, so try again.
+            // If a write has arrived since `common` was read, the members may have hashed different revisions, so try
+            // again.
             if asksForNewest, answers.contains(where: { $0.hash.map { $0.header.revision != common } ?? false }) {
                 continue
             }
@@ -152,8 +154,8 @@ extension Examination {
         }
         let left: [View] = comparable.filter { !compared.contains($0.member) }
         guard !left.isEmpty else { return [] }
-        // A comparison should have been possible if this user merely may read no key at that member, or if another
-        // member runs the same release.
+        // Some members' hashes were not compared. That should have been possible if such a member only denied this user
+        // access to its keys, or if another member runs the same release.
         let wasPossible: Bool = left.contains { one in
             !one.serves || comparable.contains { $0.member != one.member && $0.version == one.version }
         }
@@ -167,12 +169,12 @@ extension Examination {
         ]
     }
 
-    /// One view of each member that should be compared, even if it denies this user access to its keys. The array is
-    /// empty if there is only one such member.
+    /// The answers of one endpoint for each member that should be compared, even if it denies this user access to its
+    /// keys. The array is empty if there is only one such member.
     private var comparable: [View] {
         var seen: Set<UInt64?> = [nil, 0]
-        // Learners are left out because they do not answer these calls. Members whose read failed have their own
-        // findings.
+        // Learners are left out because they do not answer the requests that are compared. Members whose linearizable
+        // read failed are reported separately.
         let learners: Set<UInt64?> = Set(subjects.filter(\.isLearner).map(\.id))
         let members: [View] = views.filter {
             $0.readFailure == nil && !learners.contains($0.member) && seen.insert($0.member).inserted

@@ -42,13 +42,14 @@ package struct Examination: Sendable {
     }
 
     package var subjects: [Subject] = []
-    /// Whether any endpoint has listed the members. If none has, `subjects` are the endpoints instead of the members.
+    /// Whether any endpoint has returned the member list. If none has, `subjects` describes the endpoints instead of
+    /// the members.
     package var knowsMembers: Bool = true
-    /// An index that was committed before the subjects were asked for their status, so that writes meanwhile do not
-    /// look like a lag.
+    /// A raft index that was committed before the members were asked for their status. Lag is measured against it, so
+    /// that writes during the examination do not look like lag.
     package var committedIndex: UInt64 = 0
     package var certificates: [Certificate] = []
-    /// The view of the shared state from each endpoint that answers.
+    /// Each endpoint's answers about the state that all members should share.
     package var views: [View] = []
     /// Whether the store has the key with which kube-apiserver times its compactions, whatever its prefix is.
     package var holdsKubernetes: Bool = false
@@ -106,7 +107,7 @@ package struct Examination: Sendable {
     }
 
     /// Collects the expiry times of the members' certificates, and of the client's own files.
-    /// - Parameter urls: the URLs of each subject, in the order of `subjects`.
+    /// - Parameter urls: the URLs of each member, in the order of `subjects`.
     private mutating func readCertificates(at urls: [[String]], _ settings: EtcdClient.Configuration) async {
         certificates = await Self.each(Array(urls.joined())) { url -> Certificate? in
             guard let http = try? MemberHTTP(url, settings), http.isSecure else { return nil }
@@ -114,9 +115,9 @@ package struct Examination: Sendable {
         }.compactMap(\.self)
         for (subject, own) in zip(subjects, urls) {
             let loaded: [Double] = subject.metrics?.all("martlet_tls_certificate_expiry_timestamp_seconds") ?? []
-            // Unreadable certificates are dropped if the member's metrics report its expiry times, which cover the
-            // ports that cannot be reached from here and its other files too. They are also dropped if the member does
-            // not answer at all, because that has its own finding.
+            // A certificate that could not be read is not reported if the member's metrics give its expiry times. The
+            // metrics also cover unreachable ports and the member's other files. Nor is it reported if the member is
+            // down, which has its own finding.
             if !loaded.isEmpty || subject.knowsLeader == nil {
                 certificates.removeAll { $0.expiry == nil && own.contains($0.place) }
             }

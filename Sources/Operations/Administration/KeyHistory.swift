@@ -64,7 +64,8 @@ package struct KeyHistory: Sendable {
                 if found.count > capacity { end = .limit }
                 return
             } catch let compacted as PastChanges.Compacted {
-                // The state at the compaction revision is kept, but not all of that revision's events.
+                // The watch restarts after the compaction revision. The key's value at that revision can still be read,
+                // but some of that revision's events are gone.
                 first = compacted.revision + 1
                 end = .compacted
             } catch let error as ClientError where error.code == .compacted {

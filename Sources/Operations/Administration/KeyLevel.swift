@@ -3,9 +3,9 @@ package import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Lists one level of the key space like a directory: the keys directly under a prefix, and the prefixes of the levels
-/// below, at one revision. Call `next` for each page. It skips over the keys of the lower levels, so its cost depends
-/// on what it lists.
+/// Lists one level of the key space like a directory, at one revision: the keys directly under a prefix, and the
+/// prefixes of the levels below. Call `next` for each page. The keys of lower levels are skipped, so the cost depends
+/// on the number of listed entries.
 package struct KeyLevel: Sendable {
     package struct Entry: Sendable, Equatable {
         package var name: Data
@@ -44,7 +44,8 @@ package struct KeyLevel: Sendable {
             let entry: Entry = Entry(name: end.map { Data(row.key[...$0]) } ?? row.key, isPrefix: end != nil)
             if entry != entries.last { entries.append(entry) }
         }
-        // The page size grows while enough of a page's keys become entries, and shrinks while most are skipped.
+        // The page size of range reads grows while enough of the keys read are listed, and shrinks while most are
+        // skipped as belonging to lower levels.
         pageSize = Int64(entries.count) * 64 >= pageSize ? pageSize * 2 : pageSize / 2
         pageSize = min(max(pageSize, Self.pageSizes.lowerBound), Self.pageSizes.upperBound)
         rest = nil

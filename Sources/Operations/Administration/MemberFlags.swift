@@ -28,10 +28,11 @@ package struct MemberFlags: Sendable {
         self.init(pages.compactMap(\.self))
     }
 
-    /// Returns the lowest `--max-learners` of these members. Each member applies the addition of a learner according to
-    /// its own flag, so one that refuses it would end up with a different membership than the rest.
+    /// Returns the lowest `--max-learners` of these members. Each member checks a new learner against its own flag, so
+    /// a member that refused the learner would end up with a different membership than the rest.
     /// - Parameter given: the limit that the user has stated, which is used for members that do not report theirs.
-    /// - Returns: nil if `given` is nil and a member does not report its limit. etcd and Martlet before 0.5.0 do not.
+    /// - Returns: nil if `given` is nil and a member does not report its limit, as with etcd and with Martlet before
+    ///   0.5.0.
     package func learnerLimit(of members: [UInt64], given: Int?) -> Int? {
         let told: [Int] = members.compactMap { pages[$0]?["martlet_server_max_learners"].map(Int.init) }
         return told.count == members.count || given != nil ? (told + [given ?? .max]).min() : nil

@@ -11,8 +11,8 @@ internal import SwiftProtobuf
 extension MemberHTTP {
     /// The encoded `HealthCheckResponse` with the status `NOT_SERVING`.
     private static let notServing: [UInt8] = [0x08, 0x02]
-    /// The timeout of the fallback requests. It is short, because a member that hangs has already used up the client's
-    /// whole timeout.
+    /// The timeout of the requests that are tried after the ordinary status call has failed. It is short, because a
+    /// member that hangs has already used up the client's whole timeout.
     private static let secondTry: TimeAmount = .seconds(1)
 
     /// Returns the member's status, even if the member does not accept ordinary client connections yet.

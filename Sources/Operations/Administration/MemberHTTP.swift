@@ -45,7 +45,8 @@ package struct MemberHTTP: Sendable {
         // HTTP/1.0 keeps the parser simple: its response is not chunked, and ends when the connection closes.
         let head: String =
             "\(method) \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
-            // A web page's script cannot set this header, so the member serves the request under any host name.
+            // Members restrict the host names that web pages may use. This header, which no page's script can set,
+            // exempts the request from that check.
             + "Sec-Martlet-Tool: 1\r\n"
             + (token.map { "Authorization: \($0)\r\n" } ?? "")
             + (body.map { "Content-Type: \($0.type)\r\nContent-Length: \($0.text.utf8.count)\r\n" } ?? "") + "\r\n"
@@ -97,10 +98,12 @@ package struct MemberHTTP: Sendable {
                 try channel.pipeline.syncOperations.addHandler(Reader(request, timeout: TimeAmount(timeout), on: loop))
             }
         }
-        // This runs on the event loop, so that the reader is looked up in the pipeline before the connection can close.
+        // This runs on the event loop, so that the handler that reads the response is found in the pipeline before the
+        // connection can close.
         return try await loop.flatSubmit { () -> EventLoopFuture<Received> in
             let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
-            // The connection takes the same route as the client's gRPC, which is known to reach the member.
+            // The connection is made in the same way as the client's gRPC connections, which are known to reach the
+            // member.
             let connected: EventLoopFuture<any Channel> =
                 url.isUnixSocket
                 ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)

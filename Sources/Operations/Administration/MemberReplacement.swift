@@ -34,7 +34,8 @@ package struct MemberReplacement: Sendable {
                 absent + ". If a replacement has removed it, run `member add NAME --learner --peer-urls URLS`, and "
                     + "then this command again")
         }
-        // A successor that already votes is an error, because reporting success could hide a mistyped ID.
+        // The old member is gone, and a voter already has the new peer URLs. That is an error, because reporting
+        // success could hide a mistyped ID.
         if let successor, !successor.isLearner {
             throw AdministrationError(
                 absent + ". Member \(String(successor.id, radix: 16)) has these peer URLs, and votes already")
@@ -122,8 +123,9 @@ package struct MemberReplacement: Sendable {
         }
     }
 
-    /// Retries `step` until it returns a member, or a transient error persists past `deadline`. Members refuse a
-    /// membership change for some seconds after they have connected, and a promotion until it is safe.
+    /// Retries `step` until it returns a member, or a transient error persists past `deadline`. Members refuse
+    /// membership changes for some seconds after they have connected. They also refuse to promote a learner until that
+    /// is safe.
     private func retrying(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
         -> Member
     {

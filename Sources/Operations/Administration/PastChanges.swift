@@ -7,10 +7,11 @@ internal import Synchronization
 /// Reads the past events of a key range between two revisions. It uses a watch, the only call that shows deletions, and
 /// has to detect the end itself, because a watch never ends.
 struct PastChanges {
-    /// The number of consecutive progress responses without an event that count as the end. One is not enough: etcd up
-    /// to 3.5.7 answers a progress request ahead of a watch's old events, which it looks for every 100 ms. Between two
-    /// such searches etcd pauses as long as the first took, so the quiet period must also last as long as the wait for
-    /// the last events did.
+    /// The watch counts as finished after this many progress responses in a row without an event. One is not enough:
+    /// etcd up to 3.5.7 answers a progress request before it sends old events, which it searches for every 100 ms.
+    ///
+    /// After a slow search, etcd pauses as long as the search took. So the silence must also last as long as the wait
+    /// for the last events did.
     private static let quietAnswers: Int = 5
     private static let progressInterval: Duration = .milliseconds(100)
 

@@ -63,7 +63,8 @@ package enum PodProbe: Sendable {
     }
 }
 
-/// What the pods' metrics show about whether a cluster has a quorum. Commands in pods use it when their requests fail.
+/// What the pods' metrics show about whether a cluster has a quorum. Commands that run in a pod use this when their own
+/// requests to the cluster fail.
 package enum QuorumEvidence: Equatable, Sendable {
     case serving(members: Int)
     /// The members that answer have no leader, and the silent ones are too few for a quorum.
@@ -84,7 +85,8 @@ package enum QuorumEvidence: Equatable, Sendable {
         if let size = sizes.max() {
             self = .serving(members: size)
         } else {
-            // A member without a leader may be cut off, together with this pod, from a majority that serves.
+            // No member that answered has a leader. But those members and this pod may just be cut off from a majority
+            // that still serves.
             let members = pages.map { $0.all("etcd_network_known_peers").count }.max() ?? 0
             self = unreachable > members / 2 ? .unknown : .lost
         }

@@ -2,9 +2,9 @@ internal import Base
 internal import FoundationEssentials
 internal import MartletClient
 
-/// A Kubernetes ConfigMap that records that a cluster has served under a Helm release's name. It outlives the pods'
-/// volumes, so that pods that have all lost their volumes do not bootstrap an empty cluster instead. It belongs to no
-/// release, so no rollback removes it.
+/// A Kubernetes ConfigMap that records that a cluster has already run under a Helm release's name. If all pods lose
+/// their volumes, the record keeps them from bootstrapping an empty cluster. The ConfigMap belongs to no release, so no
+/// rollback removes it.
 package struct ServedRecord: Sendable {
     private let name: String
     private let namespace: String
@@ -12,7 +12,8 @@ package struct ServedRecord: Sendable {
     /// The directory with the files `token` and `ca.crt` of the pod's service account.
     private let accountDirectory: String
 
-    /// Reads the record's settings from a pod's environment variables. Returns nil unless they ask for the record.
+    /// Reads the ConfigMap's name and the API server's address from a pod's environment variables. Returns nil if they
+    /// are not all set.
     package init?(_ variables: [String: String]) {
         guard let name = variables["MARTLET_SERVED_RECORD_NAME"], let namespace = variables["NAMESPACE"],
             let directory = variables["MARTLET_ACCOUNT_DIR"], let host = variables["KUBERNETES_SERVICE_HOST"],
@@ -33,7 +34,8 @@ package struct ServedRecord: Sendable {
         settings.tls = tls
         // The token is read each time, because the kubelet replaces it before it expires.
         let token: String = try String(contentsOfFile: accountDirectory + "/token", encoding: .utf8).trimmingWhitespace
-        // The ConfigMap has no instance label, with which Argo CD would take it for a leftover of its application.
+        // The label `app.kubernetes.io/instance` is left out, because Argo CD would then take the ConfigMap for a
+        // leftover of its application.
         let labels: JSON = .object([.init("app.kubernetes.io/name", .string("martlet"))])
         let object: JSON = .object([
             .init("apiVersion", .string("v1")), .init("kind", .string("ConfigMap")),

@@ -47,9 +47,9 @@ package struct StatefulSetPod: Sendable {
 
     private func peerURL(of ordinal: Int) -> String { "\(peerScheme)://\(host(of: ordinal)):2380" }
 
-    /// Returns the peer URL that shows a member to belong to another pod, as on a volume that was copied from another
-    /// namespace. Returns nil if one of the URLs names this pod, in full or without the search domain, or if none names
-    /// a pod.
+    /// Checks whether a member's peer URLs belong to another pod, as on a volume that was copied from another
+    /// namespace, and returns such a URL. Returns nil if no URL names a pod, or if one names this pod, with or without
+    /// the DNS search domain.
     package func foreignURL(among peerURLs: [String]) -> String? {
         func labels(_ url: String) -> [Substring] {
             url.lowercased().drop { $0 != "/" }.dropFirst(2).prefix { $0 != ":" }.split(separator: ".")

@@ -36,7 +36,7 @@ package struct Undo: Sendable {
         package var action: Action = .unchanged
         /// Whether the key exists while the plan is made.
         package fileprivate(set) var exists: Bool = false
-        /// The key's revision after the change that is undone; 0 after a deletion.
+        /// The `modRevision` that the key must still have for the undo to change it; 0 if the key must be absent.
         fileprivate var expected: Int64
         fileprivate var value: Data = Data()
         fileprivate var lease: Int64 = 0
@@ -48,7 +48,7 @@ package struct Undo: Sendable {
     /// undos use these records to tell such deletions from deliberate ones.
     package struct Deletion: Sendable {
         package var revision: Int64
-        /// The CRC-32C of the cluster's ID and the key.
+        /// The CRC-32C of the cluster's ID followed by the deleted key.
         package var keyChecksum: UInt32
         package var undone: Int64
 
@@ -75,8 +75,8 @@ package struct Undo: Sendable {
     private var undone: Int64 = 0
     /// The deletions of earlier undos, by the checksums of their keys.
     private var earlierDeletions: [UInt32: [Deletion]] = [:]
-    /// The undo's key range, and the revision up to which it has been searched for later deletions. It is nil if no
-    /// such search is wanted.
+    /// The undo's key range, and the revision up to which it has been searched for keys that were deleted again later.
+    /// It is nil if no such search is wanted.
     private var searched: (keys: KeyRange, revision: Int64)?
     /// The number of keys per transaction. It starts at the default of `--max-txn-ops`, and shrinks when the cluster
     /// refuses that many.
@@ -105,8 +105,8 @@ package struct Undo: Sendable {
                 .reduce(into: [], at: client) { steps, event in
                     steps.append(Step(key: event.kv.key, expected: event.type == .delete ? 0 : revision))
                 }
-            // This read fails if the revision before is compacted. A compaction at `revision` itself may have removed
-            // its deletions from the watch's events.
+            // This read fails if `revision - 1` is compacted. The undo must then stop, because a compaction at
+            // `revision` itself may have hidden that revision's deletions from the watch.
             _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
             keepLastOfEachKey()
             try await plan(revision, current, dropsLeases: dropsLeases)
@@ -177,7 +177,8 @@ package struct Undo: Sendable {
         searched = (keys, header.revision)
     }
 
-    /// Whether earlier undos have taken a key back to its state before all of these deletions.
+    /// Whether all of a key's deletions were made or reverted by earlier undos, so that none of them counts as
+    /// deliberate.
     /// - Parameter revisions: the revisions of the key's deletions, in ascending order.
     private static func areUndone(_ revisions: [Int64], by undos: [Deletion]) -> Bool {
         var ledBackTo: Int64 = .max
@@ -209,8 +210,8 @@ package struct Undo: Sendable {
                 let after = try await read(indices, at: revision)
             else { continue }
             for ((index, after), (before, now)) in zip(zip(indices, after), zip(before, now)) {
-                // A key that holds what this revision wrote counts as not changed since, as after an undo of a later
-                // revision.
+                // If a key again holds what the undone revision wrote, it counts as unchanged since. That happens after
+                // the undo of a later revision.
                 if let after, let now, after.value == now.value, after.lease == now.lease {
                     steps[index].expected = now.modRevision
                 }
@@ -243,8 +244,8 @@ package struct Undo: Sendable {
             }
     }
 
-    /// Reads the keys of some steps at `revision` in one transaction. If the transaction is too large, this reduces
-    /// `batch` and returns nil.
+    /// Reads the keys of `steps[indices]` at `revision` in one transaction. If the transaction is too large, this
+    /// reduces `batch` and returns nil.
     private mutating func read(_ indices: Range<Int>, at revision: Int64) async throws -> [Mvccpb_KeyValue?]? {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.success = steps[indices].map { step in
@@ -273,11 +274,11 @@ package struct Undo: Sendable {
 }
 
 extension Undo {
-    /// Carries out the plan, in one transaction if it fits. If a step turns out to be impossible, its action is changed
-    /// to the reason.
+    /// Makes the planned writes, in one transaction if they fit. If a key cannot be reverted, the `action` of its step
+    /// is changed to say why.
     package mutating func apply() async throws {
-        // The operator may have taken long to confirm the plan, so search again for new deletions. If the history has
-        // been compacted meanwhile, the plan is used as it is.
+        // The operator may have taken long to confirm the undo, so search again for keys that were deleted meanwhile.
+        // If those revisions have been compacted, the undo goes ahead as planned.
         do { try await leaveKeysDeletedAgain() } catch is PastChanges.Compacted {}
         var rest: ArraySlice<Int> = steps.indices.filter { steps[$0].action.isChange }[...]
         while !rest.isEmpty {
@@ -291,8 +292,8 @@ extension Undo {
         }
     }
 
-    /// Commits some steps in one transaction. If that fails, each half is retried separately, until the keys that cause
-    /// the failure are isolated.
+    /// Reverts the keys of `steps[indices]` in one transaction. If that fails, each half is retried separately, until
+    /// the keys that cause the failure are isolated.
     private mutating func commit(_ indices: ArraySlice<Int>) async throws {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         for step in indices.map({ steps[$0] }) {

@@ -7,9 +7,9 @@ internal import Platform
 extension DatabaseFile {
     private static let rowsPerCommit: Int = 50_000
 
-    /// Removes the rows that a compaction after the newest revision would remove, but keeps all rows of that revision.
-    /// The file is defragmented if the removed rows were more than a quarter of it. The caller syncs the file, and
-    /// marks it as compacted.
+    /// Removes old revisions of keys, as a compaction past the newest revision would, but keeps all rows of the newest
+    /// revision. The file is defragmented if the removed rows were more than a quarter of it. The caller syncs the
+    /// file, and marks it as compacted.
     /// - Complexity: O(rows), and memory for a digest of each key that has several rows.
     package func removeReplacedRows(progress: Progress = { _, _ in }) throws {
         let size: Int64 = try disk.open(path, .read).size()
@@ -26,7 +26,8 @@ extension DatabaseFile {
         if removed > size / 4 { try defragment(progress: progress) }
     }
 
-    /// Removes the replaced rows, from the newest to the oldest, and returns their total size in bytes.
+    /// Removes the rows that later writes have superseded, from the newest to the oldest, and returns their total size
+    /// in bytes.
     private func removeReplacedRows(of database: Database) throws -> Int {
         var replaced: Set<Digest> = []
         var bytes = 0

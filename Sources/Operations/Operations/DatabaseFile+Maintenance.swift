@@ -31,7 +31,8 @@ extension DatabaseFile {
             if !(error is ReplaceableFile.Failure) { copy.discard() }
             throw error
         }
-        // Every page of the new file has been verified, so the member's marker for a damaged database can be removed.
+        // The defragmentation has verified every page, so the marker that flags this member's database as damaged can
+        // be removed.
         guard path.hasSuffix("/member/snap/db") else { return }
         var member: MemberConfiguration = MemberConfiguration()
         member.dataDirectory = String(path.dropLast("/member/snap/db".count))

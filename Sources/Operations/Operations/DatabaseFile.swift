@@ -76,7 +76,8 @@ package struct DatabaseFile {
         let start: Instant = clock.now()
         while true {
             if let text = ReplaceableFile(path, on: disk).interruption { throw OperationError(text) }
-            // Opening for writing would make a new database of a missing or empty file.
+            // The size is checked first, because opening a missing or empty file for writing would create a new
+            // database.
             let size: Int64 = try disk.open(path, .read).size()
             guard size > 0 else { throw OperationError("\(path) is empty") }
             try Packing.refuse(path)

@@ -30,7 +30,8 @@ package struct Restore {
     package var checksVersion: Bool = false
     /// The amount to add to the snapshot's revision. If it is not 0, all earlier revisions are marked as compacted.
     package var revisionBump: UInt64 = 0
-    /// The revision to bump to instead, if it exceeds both `revisionBump` and the snapshot's revision.
+    /// If this revision exceeds both `revisionBump` and the snapshot's revision, the restored cluster starts at it, and
+    /// `revisionBump` is not added.
     package var bumpTarget: Int64 = 0
     /// The committed requests that the snapshot lacks, which are written to the new WAL.
     var requests: [[UInt8]] = []
@@ -125,7 +126,8 @@ package struct Restore {
         settings.peerURLs = advertised.map(\.description)
         settings.initialCluster = listed.map { InitialMember(name: $0.name, peerURL: $0.url.description) }
         if !settings.advertisesAsListed {
-            // Host names are resolved, because one flag may have a name where the other has its IP address.
+            // Host names are resolved, because a peer URL may have a name in one flag and that name's IP address in the
+            // other flag (`--initial-cluster`, `--initial-advertise-peer-urls`).
             for url in advertised + listed.filter({ $0.name == name }).map(\.url)
             where !url.isUnixSocket && url.host != "localhost" && !IPAddress.isValid(url.host) {
                 guard let address = try? NameService.address(of: url.host) else { continue }

@@ -21,7 +21,7 @@ package final class SnapshotWriter: Sendable {
         do throws(DiskError) { try file.lock(.flock) } catch  where error.reason == .locked {
             throw OperationError("another process is saving \(path)")
         } catch {
-            // Other errors are ignored, because a network file system may not support locks.
+            // Any other failure to lock the file is ignored, because a network file system may not support locks.
         }
         try file.truncate(to: 0)
     }
@@ -38,8 +38,8 @@ package final class SnapshotWriter: Sendable {
         try verifyDatabase()
         try file.sync()
         isFinished.store(true, ordering: .relaxed)
-        // Another program may be reading the previous snapshot, so `ReplaceableFile` may set it aside first. The name
-        // that it uses for that must not match any of the user's own files.
+        // Another program may be reading the previous snapshot at `path`, so `ReplaceableFile` may first rename that
+        // file. The temporary name must not match any of the user's own files.
         do { try ReplaceableFile(path, on: LinuxDisk()).replace(by: file.path) } catch {
             guard (try? LinuxDisk().exists(file.path)) == true else { throw error }
             throw OperationError("\(error); the snapshot is whole, and is kept as \(file.path)")
@@ -64,7 +64,8 @@ package final class SnapshotWriter: Sendable {
         throw OperationError("the member has sent a damaged snapshot, and \(path) is unchanged: \(problem)")
     }
 
-    /// Checks the records that `RowCheck` has not seen, and returns the first problem, or nil if there is none.
+    /// Checks the database's records, and returns the first problem, or nil if there is none. Rows of the bucket `key`
+    /// that were already checked together with their pages are skipped.
     private static func fault(of version: ReadTransaction) throws(BoltError) -> String? {
         for name in BackendBucket.shared {
             guard let bucket = try version.bucket(name.nameBytes) else {

@@ -36,7 +36,7 @@ struct StagedDirectory {
             guard error.reason == .locked else { throw error }
             throw OperationError("another process is restoring \(target): \(error)")
         }
-        // The former holder of the lock may have finished meanwhile.
+        // The target is checked again under the lock, because another process may have filled it meanwhile.
         do { try Self.checkEmpty(target, flag: flag) } catch {
             discard()
             throw error
@@ -64,8 +64,8 @@ struct StagedDirectory {
             try disk.syncDirectory(path)
             try disk.rename(path, to: target)
         }
-        // The staging directory keeps a server from bootstrapping an empty member, so it must not be removed before the
-        // content is durable.
+        // While the staging directory exists, a server refuses to bootstrap an empty member. So it must not be removed
+        // before the moved files are durable.
         try disk.syncDirectory(parent(of: staging))
         try removeStaging()
         try disk.syncDirectory(parent(of: staging))

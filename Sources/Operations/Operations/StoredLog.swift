@@ -10,11 +10,12 @@ struct StoredLog {
     private(set) var entries: [Entry] = []
     private(set) var hardState: HardState = HardState()
     private(set) var owner: WALMetadata?
-    /// The snapshot with the highest index.
+    /// The WAL's snapshot record with the highest index.
     private(set) var snapshot: WALSnapshot = WALSnapshot()
     /// The term and index of the WAL's last entry, whether or not `entries` includes it.
     private(set) var end: (term: Term, index: LogIndex) = (.zero, .zero)
-    /// The requested entries that are lost because they lie in or after a damaged record, or nil if none are.
+    /// The wanted entries that could not be read because they lie in or after a damaged record, or nil if there are
+    /// none.
     private(set) var loss: LogLoss?
     /// Whether the WAL ends in the middle of a record. A crash causes that for a write that was never acknowledged, but
     /// so does a disk that loses the end of a file.
@@ -57,8 +58,8 @@ struct StoredLog {
         }
         let kept: LogIndex = max(end.index, snapshot.index, index ?? .zero)
         let hole: WALHole? = try WriteAheadLog.findHole(on: disk, directory: directory)
-        // A segment's name has the index that follows the earlier segments' entries, so it shows how far the WAL once
-        // went.
+        // The last segment's name holds the index that follows all earlier segments, so it shows how far the WAL once
+        // reached.
         let known: UInt64 = max(hole?.durableIndex.rawValue ?? 0, max(1, names[names.count - 1].index.rawValue) - 1)
         guard isDamaged || known > kept.rawValue else { return }
         isTorn = false

@@ -7,8 +7,8 @@ internal import NIOHTTP1
 /// Fetches S3 credentials from the container agent of ECS or of EKS Pod Identity.
 struct ContainerCredentials: CredentialSource {
     private static let ecsHost: String = "169.254.170.2"
-    /// The agents' hosts. As in AWS's SDKs, only these and loopback addresses may receive the token and return
-    /// credentials without TLS.
+    /// The hosts of the ECS and EKS credential agents. As in AWS's SDKs, plain HTTP is allowed only to these hosts and
+    /// to loopback addresses.
     private static let agentHosts: [String] = [ecsHost, "169.254.170.23", "[fd00:ec2::23]", "localhost", "[::1]"]
 
     private let address: String

@@ -8,23 +8,23 @@ package import Platform
 /// 3. Only newer credentials replace older ones. The store alone decides whether they are still valid: a clock may be
 ///    wrong, and AWS extends the life of an instance's credentials while it cannot issue new ones.
 package struct CredentialRenewal: Sendable {
-    /// The backoff: the time from one attempt's start to the next doubles within this range, until an attempt brings
-    /// fresh credentials.
+    /// The backoff between attempts to get credentials. The time from one attempt's start to the next doubles within
+    /// this range, until an attempt brings fresh credentials.
     private static let pauses: ClosedRange<Duration> = .seconds(1)...(.seconds(30))
     /// Credentials are renewed after half their lifetime, or after this time if that is sooner. This limit bounds the
     /// harm of a wrong expiration time.
     private static let longestUse: Duration = .seconds(3600)
 
     package private(set) var grant: CredentialGrant?
-    /// The reason why the last attempt failed, or nil if it did not.
+    /// The reason why the last attempt to get credentials failed, or nil if it did not.
     package private(set) var failure: String?
     private var expiry: Instant = Instant(nanoseconds: 0)
     private var isRejected: Bool = false
-    /// The start of the attempt that is in flight, or nil if there is none.
+    /// When the attempt to get credentials that is in flight began, or nil if there is none.
     private var running: Instant?
     private var due: Instant = Instant(nanoseconds: 0)
-    /// The end of the backoff after the last attempt. If the store rejects the credentials, the next attempt is moved
-    /// forward to this instant.
+    /// The end of the backoff after the last attempt to get credentials. If S3 rejects the current credentials, the
+    /// next attempt is moved forward to this instant.
     private var earliest: Instant = Instant(nanoseconds: 0)
     private var pause: Duration = Self.pauses.lowerBound
 
@@ -32,14 +32,14 @@ package struct CredentialRenewal: Sendable {
 
     package func isFresh(at now: Instant) -> Bool { grant != nil && !isRejected && now < expiry }
 
-    /// Whether a request must wait for the attempt in flight. Once the provider has failed, requests use the old
-    /// credentials, which may still be valid, instead of waiting for each attempt.
+    /// Whether an S3 request must wait for the credentials that are being fetched. Once a fetch has failed, requests
+    /// use the old credentials, which may still be valid, instead of waiting each time.
     package func mustWait(at now: Instant) -> Bool {
         running != nil && (grant == nil || !isFresh(at: now) && failure == nil)
     }
 
-    /// Begins an attempt if one is due. If this returns true, the caller must ask the provider, and then call
-    /// `received` or `failed`.
+    /// Begins an attempt to get credentials if one is due. If this returns true, the caller must ask the provider, and
+    /// then call `received` or `failed`.
     package mutating func begin(at now: Instant) -> Bool {
         guard running == nil, now >= due else { return false }
         running = now
@@ -47,7 +47,8 @@ package struct CredentialRenewal: Sendable {
     }
 
     package mutating func received(_ new: CredentialGrant, at now: Instant) {
-        // The lifetime counts from the attempt's start, which is safe because the provider read its clock after that.
+        // The credentials' lifetime counts from when they were requested. That is safe, because the provider read its
+        // clock later.
         expiry = (running ?? now) + new.lifetime
         isRejected = isRejected && new.credentials == grant?.credentials
         grant = new

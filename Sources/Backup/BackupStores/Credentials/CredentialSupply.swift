@@ -57,8 +57,8 @@ final class CredentialSupply: Sendable {
             return refusal.reason
         }
         return renewal.withLock { renewal in
-            // Some stores deny expired credentials like any other access. That denial must not be mistaken for a
-            // damaged file.
+            // Some stores answer expired credentials with a plain "access denied". That answer must not be mistaken for
+            // a problem with the requested file.
             let isOverdue: Bool = renewal.failure != nil && !renewal.isFresh(at: client.clock.now())
             let isOutdated: Bool = renewal.grant?.credentials != credentials
             guard isRejection || [401, 403].contains(refusal.status) && (isOverdue || isOutdated) else { return nil }

@@ -16,9 +16,9 @@ internal import RaftCore
 package struct Recovery {
     package struct Outcome {
         package let newCluster: Restore.NewCluster
-        /// The survivor's last revision, before any revision bump.
+        /// The surviving member's last revision, before any revision bump.
         package let revision: Int64
-        /// The directories to which the survivor's original files were moved.
+        /// The directories to which the surviving member's original files were moved.
         package let copies: [String]
     }
 
@@ -41,8 +41,8 @@ package struct Recovery {
     /// start in.
     package func run(progress: Progress = { _, _ in }) throws -> Outcome {
         let member: String = "\(survivor.directory)/member"
-        // A mount point would move along with the old `member` directory, and would hide the new WAL after the next
-        // boot.
+        // The old `member` directory will be renamed. A mount point would move along with it, and after the next boot
+        // would be mounted over the new WAL.
         if let mount = [member, member + "/wal"].first(where: disk.isMountPoint) {
             throw OperationError(
                 "\(mount) is a mount point: mount the log elsewhere and name it with --wal-dir, or recover a copy")
@@ -73,8 +73,8 @@ package struct Recovery {
             isLogFixed = try disk.exists(inside)
         }
 
-        // Between the renames there is no `member` directory. The marker keeps a server from bootstrapping an empty
-        // one.
+        // Between moving the old `member` directory away and moving the new one in, there is none. A directory with
+        // this special name keeps a server from bootstrapping an empty member meanwhile.
         let mark: String = "\(survivor.directory)/\(MemberConfiguration.unfinishedRestore)"
         try move(restore.dataDirectory, to: mark)
         let suffix: String =
@@ -83,8 +83,8 @@ package struct Recovery {
         do { try move(member, to: member + suffix) } catch let error as DiskError
             where error.reason == .permissionDenied
         {
-            // SMB cannot rename a directory that has an open file. For the same reason, the lock is not needed there to
-            // keep a server out.
+            // SMB cannot rename a directory that has an open file, so the locked database is closed first. The lock is
+            // not needed there: the rename would fail if a server had opened the database.
             survivor.release()
             try move(member, to: member + suffix)
         }
@@ -115,9 +115,9 @@ package struct Recovery {
         try disk.removeTree(staged)
     }
 
-    /// Applies the survivor's remaining WAL entries to the database at `path`. The new member cannot apply them itself:
-    /// after a revision bump they would get other revisions, and transactions that compare revisions would fail.
-    /// Entries after the WAL's commit index are included, because the commit index is written late.
+    /// Applies the surviving member's remaining WAL entries to the database at `path`. The new member cannot apply them
+    /// itself: after a revision bump they would get other revisions, and transactions that compare revisions would
+    /// fail. Entries after the WAL's commit index are included, because the commit index is written late.
     /// - Returns: the revision after the last entry.
     private func applyEntries(to path: String) throws -> Int64 {
         let file: BackendFile = try DatabaseFile(path, lockTimeout: .zero).openBackend(writing: true)
@@ -146,8 +146,8 @@ package struct Recovery {
         return applier.store.currentRevision
     }
 
-    /// Gives `path` and everything in it the owner and permissions of the survivor's files, because root may be running
-    /// the recovery for the server's user.
+    /// Gives `path` and everything in it the owner and permissions of the member's original files, because root may be
+    /// running the recovery for the server's user.
     private func copyAccess(to path: String) throws {
         let names: [String]? = try? disk.list(path)
         try disk.copyAccess(from: names == nil ? survivor.database.path : "\(survivor.directory)/member", to: path)

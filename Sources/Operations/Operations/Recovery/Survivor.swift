@@ -58,8 +58,8 @@ package final class Survivor {
         self.directory = directory
         self.walDirectory = logDirectory == usual ? nil : logDirectory
         database = DatabaseFile(inDirectory: directory, lockTimeout: lockTimeout)
-        // Nothing is written, but only a writer's lock keeps a second recovery out. A read-only copy is opened for
-        // reading, so that it can still be compared with other survivors.
+        // The database is opened for writing only because a writer's lock keeps a second recovery out. If the file is
+        // read-only, it is opened for reading, so that it can still be compared with other members' data.
         let file: BackendFile = try database.openBackend(writing: (try? disk.open(database.path, .readWrite)) != nil)
         self.file = file
         let backend: BufferedBackend = try BufferedBackend(try file.read())
@@ -130,7 +130,8 @@ package final class Survivor {
     /// Closes and unmaps the backend file, so a server can start in the directory again.
     func release() { try? file.take()?.close() }
 
-    /// Returns the survivor that raft would elect. Its log has every committed entry that any of the survivors has.
+    /// Returns the member that raft would elect among `survivors`. Its log has every committed entry that any of them
+    /// has.
     package static func furthest(of survivors: [Survivor]) throws -> Survivor {
         guard Set(survivors.map(\.clusterID)).count == 1 else {
             let clusters: [String] = survivors.map { "\($0.directory) of \($0.clusterID)" }

@@ -10,13 +10,13 @@ internal import SwiftProtobuf
 
 /// Applies WAL entries to the rows that were salvaged from a damaged database, as a server would.
 ///
-/// A transaction that compares a lost change can take another branch than it originally did, which then shifts the
-/// revisions of all later transactions. The replay collects the keys for which that may have happened.
+/// If a transaction compares a key whose last change is lost, it can take another branch than it originally did. That
+/// then shifts the revisions of all later transactions. The replay collects the keys that may be affected.
 struct LogReplay {
     /// How closely the salvaged rows match the state to which the server originally applied the entries.
     enum Basis {
         case whole
-        /// The lost rows are present as they were read from their damaged page, so a few of their bytes are wrong.
+        /// The rows of damaged pages are included as they were read, so a few of their bytes are wrong.
         case approximate
         case incomplete
     }
@@ -52,8 +52,9 @@ struct LogReplay {
         return request?.hasTxn == true ? request?.txn : nil
     }
 
-    /// Adds a transaction's keys to `doubtfulKeys` if its outcome may differ from the original one. Wrong bytes can
-    /// only make a comparison fail that had succeeded, whereas missing rows can change it either way.
+    /// Adds a transaction's keys to `doubtfulKeys` if it may have taken another branch than it originally did.
+    /// Corrupted rows can only make a successful comparison fail, whereas missing rows can change its result either
+    /// way.
     private mutating func note(_ txn: Etcdserverpb_TxnRequest, result: Etcdserverpb_TxnResponse?) {
         guard txn.compare.isEmpty || basis == .approximate && result?.succeeded == true else {
             return doubt(txn.success + txn.failure)

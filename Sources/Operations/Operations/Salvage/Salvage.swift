@@ -27,9 +27,9 @@ package final class Salvage {
     private var report: SalvageReport = SalvageReport()
     /// The IDs of the leases that any salvaged row refers to.
     private var leases: Set<Int64> = []
-    /// The row keys of the rows that were read from damaged pages. These rows stand in for the lost ones while the WAL
-    /// is replayed, so that entries get their original revisions and transactions take their original branches. They
-    /// are left out of the snapshot.
+    /// The bbolt keys of the rows that were read from damaged pages. These rows are present while the WAL is replayed,
+    /// so that entries get their original revisions and transactions take their original branches. The rows are then
+    /// left out of the salvaged snapshot.
     private var standIns: [[UInt8]] = []
     private var basis: LogReplay.Basis = .whole
     /// The path of the temporary database that becomes the snapshot.
@@ -189,8 +189,8 @@ package final class Salvage {
 
     // MARK: Authentication
 
-    /// Keeps authentication enabled in the snapshot unless the salvaged records prove that it was disabled. If it is
-    /// enabled and root's record is lost, root gets a new password.
+    /// Keeps authentication enabled in the salvaged snapshot, unless the readable records prove that it was disabled.
+    /// If it is enabled and the user root is lost, root gets a new password.
     private func keepAuthentication(in database: Database) throws {
         let switchKey: [UInt8] = StoredRecord.authenticationSwitch
         let root: [UInt8] = AuthStore.rootUser
@@ -226,7 +226,7 @@ package final class Salvage {
 
     // MARK: The log
 
-    /// Returns the WAL entries that follow `applied` without a gap. As in a recovery, entries that may not be committed
+    /// Returns the WAL entries that follow `applied` without a gap. As in `Recovery`, entries that may not be committed
     /// are included.
     private func readLog(after applied: LogIndex?) -> [Entry] {
         guard let walDirectory, let applied else {

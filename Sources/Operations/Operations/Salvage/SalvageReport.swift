@@ -9,7 +9,7 @@ package struct SalvageReport: Sendable {
         /// The keys, users or roles whose names can still be read on the damaged page. More may be lost, and any name
         /// may be corrupted.
         package var names: [[UInt8]] = []
-        /// Whether the rest of the file was searched for these rows. The search may also find rows that had been
+        /// Whether the rest of the file was searched for the lost rows. The search may also find rows that had been
         /// compacted.
         package var wasSearched: Bool = false
     }
@@ -32,6 +32,6 @@ package struct SalvageReport: Sendable {
     /// The file with root's new password, if root's record was lost.
     package var passwordFile: String?
     package var keys: Int = 0
-    /// The snapshot's revision, which includes the bump.
+    /// The salvaged snapshot's revision, which includes a revision bump.
     package var revision: Int64 = 0
 }

@@ -13,9 +13,9 @@ extension Channel {
         }
     }
 
-    /// Limits the unsent bytes that the kernel buffers for this socket. By default it buffers up to 4 MiB, which count
-    /// against the process's memory limit, delay short responses behind long ones, and hide a slow reader's progress.
-    /// Does nothing for a Unix domain socket. Called on the channel's event loop.
+    /// Limits the unsent bytes that the kernel buffers for this socket. The default is up to 4 MiB. Such a backlog
+    /// counts against the process's memory limit, delays short responses behind long ones, and hides a slow reader's
+    /// progress. Does nothing for a Unix domain socket. Called on the channel's event loop.
     public func limitUnsentBytes() {
         try? syncOptions?.setOption(.tcpOption(NIOBSDSocket.Option(rawValue: TCP_NOTSENT_LOWAT)), value: 128 << 10)
     }

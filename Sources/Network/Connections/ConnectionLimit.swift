@@ -7,13 +7,13 @@ internal import Synchronization
 public final class ConnectionLimit: Sendable {
     /// Why listeners do not accept connections now.
     public enum Reason: Sendable {
-        /// The limit is reached.
+        /// The maximum number of connections is open.
         case limit
         /// The system has no file descriptor or memory for another connection. The value is the text of the error.
         case system(String)
     }
 
-    /// The minimum time between two log lines about the limit.
+    /// The minimum time between two warnings that new connections have to wait.
     private static let reportInterval = TimeAmount.minutes(10)
 
     public let maximum: Int

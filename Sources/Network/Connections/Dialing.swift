@@ -58,8 +58,8 @@ extension ClientBootstrap {
 
 /// A NIO resolver that answers both the A and the AAAA query from the result of a single lookup.
 ///
-/// NIO dials the answer to its AAAA query first and then alternates. That answer therefore holds the addresses of the
-/// first address's family, even if it is IPv4, so that the dials start with the same family as in Go.
+/// Go first dials the address family that a lookup lists first, while NIO first dials the AAAA answer and then
+/// alternates. To match Go, the AAAA answer holds the addresses of the first family, even if that is IPv4.
 private struct FoundAddresses: Resolver, Sendable {
     let all: EventLoopFuture<[String]>
 

@@ -1,8 +1,9 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Decodes HTTP/1 requests as Go's server does. It replaces NIO's decoder, which refuses lines that end without a
-/// carriage return, and reads nothing after a request to upgrade the protocol, even if the upgrade is declined.
+/// Decodes HTTP/1 requests as Go's server does. It replaces NIO's decoder for two reasons. NIO refuses lines that end
+/// without a carriage return. It also reads nothing after a request to upgrade the protocol, even if the upgrade is
+/// declined.
 final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = HTTPServerRequestPart
@@ -21,7 +22,7 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         case chunk(left: Int)
         case chunkEnd
         case trailers
-        /// The next bytes are for the handlers of another protocol.
+        /// The connection has switched to another protocol, whose handlers get the next bytes.
         case switched
         case failed
     }
@@ -124,8 +125,8 @@ final class HTTP1RequestDecoder: ChannelInboundHandler, RemovableChannelHandler 
         case .trailers where line.isEmpty: endRequest(context)
         case .fields, .trailers: try addField(line)
         case .chunkSize:
-            // Be strict about this line. A proxy in front of the server might see its end elsewhere, and then disagree
-            // about where the next request begins.
+            // Parse the line with a chunk's size strictly. Otherwise a proxy in front of the server might end that line
+            // elsewhere, and disagree with the server about where the next request begins.
             let digits: ArraySlice<UInt8> = Self.trimmed(line).prefix { $0 != UInt8(ascii: ";") }
             guard hasReturn, !line.contains(UInt8(ascii: "\r")), line.first.map(Self.isBlank) == false,
                 whole.count < Self.chunkLineLimit, digits.count <= 16, let size = Self.number(digits, radix: 16)

@@ -1,12 +1,12 @@
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Responds to an HTTP/1.1 client that has closed its sending side after its requests, as `nc -N` and some health
-/// checkers do, and then closes the connection.
+/// Lets an HTTP/1.1 client get its responses after it has closed its sending side, as `nc -N` and some health checkers
+/// do. The connection is closed after the last response.
 ///
 /// NIO would close the connection as soon as it reads the end of the input, and drop unfinished responses. This handler
-/// directly follows NIO's `HTTPServerPipelineHandler`, which reports the end of the input after the last request. The
-/// event is passed on, for handlers that end a streamed response with it.
+/// directly follows NIO's `HTTPServerPipelineHandler`, which fires `inputClosed` after the last request. That event is
+/// passed on, because later handlers may use it to end a streamed response.
 final class HalfClosure: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
@@ -18,8 +18,8 @@ final class HalfClosure: ChannelDuplexHandler, RemovableChannelHandler {
     private var hasClientEnded = false
 
     func handlerAdded(context: ChannelHandlerContext) {
-        // Set the option here and not on the listener, because connections with other protocols must close when the
-        // client closes its side.
+        // Allow half-closure for each HTTP/1 connection and not on the listener, because connections with other
+        // protocols must close when the client closes its side.
         try? context.channel.syncOptions?.setOption(.allowRemoteHalfClosure, value: true)
     }
 

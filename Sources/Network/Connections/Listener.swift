@@ -6,8 +6,8 @@ public import NIOPosix
 /// connections wait in the kernel's queue while the ``ConnectionLimit`` is reached, the system has no file descriptors
 /// left, or an event loop is far behind.
 public struct Listener: Sendable {
-    /// The number of connections that may wait to be accepted. The kernel lowers it to `net.core.somaxconn`. Old
-    /// kernels store it in 16 bits.
+    /// The number of connections that may wait to be accepted. The kernel caps it at `net.core.somaxconn`. It is no
+    /// larger because old kernels store it in 16 bits.
     private static let backlog: Int32 = 65_535
 
     private let group: any EventLoopGroup
@@ -63,8 +63,8 @@ public struct Listener: Sendable {
 }
 
 extension ServerBootstrap {
-    /// Binds to an IP address without resolving it, or else to a host name. NIO's `bind(host:port:)` resolves even an
-    /// IP address, and glibc then refuses a family that only the loopback interface has, such as `::` in an IPv4-only
+    /// Binds to `address`, which is resolved only if it is a host name. NIO's `bind(host:port:)` resolves IP addresses
+    /// too. That fails in glibc if only the loopback interface has the address family, as for `::` in an IPv4-only
     /// container.
     package func bind(address: String, port: Int) -> EventLoopFuture<any Channel> {
         (try? SocketAddress(ipAddress: address, port: port)).map { bind(to: $0) } ?? bind(host: address, port: port)
@@ -77,9 +77,9 @@ private final class AcceptLimiter: ChannelInboundHandler {
 
     /// Delay before a listener that has reached a limit tries to accept again.
     private static let retryDelay = TimeAmount.milliseconds(100)
-    /// The maximum number of accepted connections that their event loops have not yet picked up. A loop reads from all
-    /// its connections in each iteration, so clients that connect faster than it serves them would delay its other
-    /// connections without bound.
+    /// The maximum number of accepted connections that are still waiting for an event loop to pick them up. An event
+    /// loop reads from all its connections in each iteration. Without this limit, a flood of new clients could delay
+    /// the existing ones without bound.
     private static let handOverLimit: Int = 16
     /// The number of connections that a listener accepts even when other listeners have used up the shared limit. This
     /// keeps clients from locking health probes out of the metrics port.

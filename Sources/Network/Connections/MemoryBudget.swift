@@ -2,8 +2,8 @@ public import MartletAdmission
 public import NIOCore
 internal import Synchronization
 
-/// Counts the calls in progress whose responses hold key-value pairs. ``MemoryBudget`` uses the counts to divide its
-/// memory among the readers.
+/// The numbers of calls in progress whose responses hold key-value pairs. ``MemoryBudget`` uses these numbers to divide
+/// its memory among such calls.
 public struct ReadCounts: Equatable, Sendable {
     /// The number of reads of single keys.
     public var short: Int = 0
@@ -23,7 +23,7 @@ public final class MemoryBudget: Sendable {
     private let oversized: Atomic<Int> = Atomic(0)
     private let shortReads: Atomic<Int> = Atomic(0)
     private let longReads: Atomic<Int> = Atomic(0)
-    /// For each ``MemoryShare``, the largest number of stalled bytes that one of its clients holds.
+    /// For each ``MemoryShare``, the most bytes that any one of its clients holds in streams that make no progress.
     fileprivate let stalled: Mutex<[ObjectIdentifier: Int]> = Mutex([:])
 
     public init(limit: Int) { parts = ClientLimits.Budget(bytes: limit) }
@@ -34,9 +34,9 @@ public final class MemoryBudget: Sendable {
         longReads.add(reads.long, ordering: .relaxed)
     }
 
-    /// Returns how many bytes of its response a reader may fetch at a time; ``MemoryLevel`` has the rule. Short reads
-    /// are left out of the count for a long read, so that a burst of them does not shrink its parts.
-    /// - Parameter uncounted: the caller's reads that it has not added yet.
+    /// Returns how many bytes of a response to read from the store at a time; see ``MemoryLevel``. The size shrinks as
+    /// more reads are in progress. A burst of single-key reads does not shrink it for a read with `isLong`.
+    /// - Parameter uncounted: the caller's reads in progress that it has not passed to ``add(_:)`` yet.
     public func partSize(isLong: Bool = true, uncounted: ReadCounts = ReadCounts(), holding own: Int = 0) -> Int {
         let long: Int = longReads.load(ordering: .relaxed) + uncounted.long
         let short: Int = isLong ? 0 : shortReads.load(ordering: .relaxed) + uncounted.short
@@ -57,13 +57,15 @@ public final class MemoryBudget: Sendable {
     }
 }
 
-/// Tracks the part of a ``MemoryBudget`` that some clients of one event loop hold, and evicts stalled clients when
-/// memory runs out. Used on that event loop only.
+/// Tracks the part of a ``MemoryBudget`` that some clients of one event loop hold. When memory runs out, it evicts the
+/// clients that have stopped sending or reading. Used on that event loop only.
 public final class MemoryShare {
-    /// The bytes that a client's stalled streams hold in exhausted memory pools, and a closure that frees them.
+    /// A client that could be evicted: the bytes of scarce memory that its streams hold without making progress, and a
+    /// closure that frees those bytes.
     public typealias Stalled = (bytes: Int, evict: () -> Void)
 
-    /// Returns the clients with stalled streams. It is called at intervals while this share holds any memory.
+    /// Returns the clients that have streams which make no progress. It is called at intervals while this `MemoryShare`
+    /// holds any memory.
     public var findStalled: (MemoryLevel) -> [Stalled] = { _ in [] }
 
     private let budget: MemoryBudget
@@ -102,8 +104,9 @@ public final class MemoryShare {
         }
     }
 
-    /// Evicts the clients that hold the most stalled bytes. The first round that finds any only publishes the largest
-    /// amount, so that the other event loops can report larger holders first.
+    /// Evicts the clients that hold the most memory in streams that make no progress. The first call that finds such
+    /// clients evicts none. It only publishes the largest amount, so that other event loops have time to report clients
+    /// that hold more.
     private func evictLargest() {
         let found: [Stalled] = findStalled(level).filter { $0.bytes > 0 }.sorted { $0.bytes > $1.bytes }
         let id = ObjectIdentifier(self)

@@ -1,15 +1,15 @@
 internal import NIOCore
 
-/// Reads from the socket once more than the later handlers in the pipeline have requested.
+/// Keeps the socket one read ahead of what the later handlers in the pipeline have requested.
 ///
-/// NIO's `HTTPServerPipelineHandler` requests no reads while a request is being answered. The channel would then remove
-/// its socket from the event loop's selector and add it again for each request: two system calls. A client that
-/// pipelines requests fills the extra read and then has to wait.
+/// NIO's `HTTPServerPipelineHandler` requests no reads while a request is being answered. Without a pending read, the
+/// channel would leave the event loop's selector and join it again, which costs two system calls for each request. A
+/// client that pipelines requests uses up the extra read and then has to wait.
 final class ReadAhead: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
 
-    /// True if the last or the next read of the socket was not requested by the later handlers.
+    /// True while this handler has requested a socket read that the later handlers have not asked for.
     private var isAhead = false
 
     func read(context: ChannelHandlerContext) {

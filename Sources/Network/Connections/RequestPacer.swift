@@ -1,18 +1,17 @@
 internal import NIOCore
 internal import NIOPosix
 
-/// Shares an event loop between the pipelined requests of its HTTP/1.1 connections, and leaves time for other work on
-/// it, such as raft on the peers' loop.
+/// Paces the pipelined HTTP/1.1 requests of one event loop, so that its connections take turns and time is left for
+/// other work, such as raft. Used on that loop only.
 ///
-/// NIO runs tasks as long as one is due, and reads no socket meanwhile. Requests whose responses are tasks could
-/// therefore occupy the loop. Used on its loop only.
+/// NIO reads no socket as long as a task is due. Requests that are answered from tasks could therefore occupy the loop.
 final class RequestPacer {
-    /// The number of requests, over all connections, that are passed on before further requests have to wait.
+    /// The number of pipelined requests, over all connections of the event loop, that are served before a pause.
     static let burst = 16
     /// The minimum time between two bursts of requests.
     static let pause = TimeAmount.milliseconds(1)
-    /// A timer that fires later than this may mean that the loop was busy with responses all the time and has not
-    /// polled its sockets. Such a timer is set again, at most `maxAttempts` times.
+    /// How late the timer that ends a pause between requests may fire. A later timer suggests that the event loop was
+    /// too busy to poll its sockets. The pause is then repeated, at most `maxAttempts` times.
     private static let timerTolerance = TimeAmount.microseconds(250)
     private static let maxAttempts = 50
 
@@ -20,9 +19,9 @@ final class RequestPacer {
 
     private let loop: any EventLoop
     private var passed = 0
-    /// True while a timer is set for the waiting requests.
+    /// True while a timer is set that will release the requests which wait for their turn.
     private var isTimed = false
-    /// True while a waiting request is being passed on.
+    /// True while a request that has waited for its turn is being released.
     private var isCalling = false
     private var waiting = CircularBuffer<() -> Void>()
 
@@ -36,7 +35,8 @@ final class RequestPacer {
         return pacer
     }
 
-    /// Returns whether a request may be passed on now, and counts it if so. Otherwise the caller must use ``wait(_:)``.
+    /// Returns whether a pipelined request may be served now, and counts it if so. Otherwise the caller must use
+    /// ``wait(_:)``.
     func take() -> Bool {
         guard isCalling || waiting.isEmpty && passed < Self.burst else { return false }
         isCalling = false
@@ -44,7 +44,7 @@ final class RequestPacer {
         return true
     }
 
-    /// Calls `proceed` once, when the caller may pass on one request.
+    /// Calls `proceed` once, when it is the caller's turn to serve one request.
     func wait(_ proceed: @escaping () -> Void) {
         waiting.append(proceed)
         if !isTimed { schedule(attempt: 0) }
@@ -57,7 +57,8 @@ final class RequestPacer {
     }
 
     private func end(_ due: NIODeadline, _ attempt: Int) {
-        // The first timer is always set again: the last responses may just have ended when it fires.
+        // Always repeat the first pause. Even if its timer was punctual, the event loop may have been busy with
+        // responses until just now.
         if attempt == 0 || attempt < Self.maxAttempts && loop.now - due > Self.timerTolerance {
             return schedule(attempt: attempt + 1)
         }

@@ -5,9 +5,9 @@ internal import NIOHTTP1
 /// loop fairly when one client sends many requests at once.
 ///
 /// This handler directly follows NIO's `HTTPServerPipelineHandler`. NIO passes the next request on as soon as the
-/// previous response is written, whether or not the client reads it. It does so from within that write, so many
-/// buffered requests whose responses are written at once would overflow the stack. While this handler holds requests it
-/// asks for no more reads, so the held requests come from at most two reads, one of them ``ReadAhead``'s.
+/// previous response is written, whether or not the client reads it. That happens inside the write, so a long run of
+/// buffered requests could overflow the stack. This handler asks for no more reads while it holds requests. It
+/// therefore holds at most one socket read, plus the extra read of ``ReadAhead``.
 final class RequestThrottle: ChannelDuplexHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias InboundOut = HTTPServerRequestPart
@@ -15,14 +15,15 @@ final class RequestThrottle: ChannelDuplexHandler, RemovableChannelHandler {
 
     /// The request parts that have not been passed on yet, in order. The first is the head of a request.
     private var held = CircularBuffer<HTTPServerRequestPart>(initialCapacity: 0)
-    /// True while a part is being passed on. Parts received meanwhile are held, so that the stack does not grow.
+    /// True while a part of a request is being passed to the next handler. Parts that arrive meanwhile are queued, so
+    /// that the stack does not grow.
     private var isPassing = false
     private var awaitsSlot = false
     private var hasHeldRead = false
-    /// True while a response is being written. That write may deliver the next request.
+    /// True while a response is being written. NIO may deliver the next pipelined request from inside that write.
     private var isResponding = false
-    /// True if no request has arrived since the last read of the socket. The next request then proves that the loop has
-    /// polled its sockets, so it needs no slot from the ``RequestPacer``.
+    /// True until the first request after a socket read arrives. That request need not wait for the ``RequestPacer``,
+    /// because the event loop has just polled its sockets.
     private var isFirstOfRead = true
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

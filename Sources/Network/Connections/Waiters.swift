@@ -1,8 +1,8 @@
 internal import MartletAdmission
 public import NIOCore
 
-/// Polls on behalf of callers that wait for a condition which any thread may bring about, such as free memory. Each
-/// caller registers a closure under a key, and the closure is retried at intervals. Used on one event loop only.
+/// Lets callers wait for a condition that any thread may bring about, such as free memory. Each caller registers a
+/// closure under a key, and the closure is retried at intervals. Used on one event loop only.
 public final class Waiters<Key: Hashable> {
     private let eventLoop: any EventLoop
     private var attempts: [Key: () -> Bool] = [:]
@@ -26,7 +26,7 @@ public final class Waiters<Key: Hashable> {
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.retry() }
     }
 
-    /// Runs each waiter's attempt once. A waiter that succeeds and registers again is queued after the waiters that
+    /// Calls each waiter's closure once. A waiter that succeeds and registers again is queued after the waiters that
     /// failed.
     private func retry() {
         let passedOver: [Key] = exchange(&order, with: []).filter { key in

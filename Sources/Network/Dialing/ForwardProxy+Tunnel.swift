@@ -6,9 +6,9 @@ extension ForwardProxy {
     /// to resolve and dial the target. The value is that of grpc-go.
     package static let tunnelTimeout: TimeAmount = .seconds(20)
 
-    /// Makes a channel that is about to connect to the proxy open a tunnel to `host`. The channel counts as connected
-    /// only once the tunnel is open, so that the connect timeout covers both steps. Call this after adding all other
-    /// handlers.
+    /// Prepares a channel that is about to connect to the proxy, so that it opens a tunnel to `host`. The channel
+    /// counts as connected only once the tunnel is open, so the connect timeout covers the tunnel too. Call this after
+    /// adding all other handlers.
     package func tunnel(_ channel: any Channel, to host: String, port: Int) throws {
         let target: String = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
         guard target.utf8.allSatisfy({ $0 > UInt8(ascii: " ") }) else {

@@ -5,7 +5,7 @@ internal import MartletPOSIX
 /// The forward proxy that `HTTPS_PROXY` names, with the exceptions in `NO_PROXY`. Both variables are read as Go
 /// programs read them.
 package struct ForwardProxy: Sendable {
-    /// The kinds of traffic that use the proxy. gRPC uses it with or without TLS.
+    /// The kinds of traffic that use the proxy. gRPC traffic uses it with or without TLS.
     package enum Traffic: Sendable { case https, grpc }
 
     package static let fromEnvironment: ForwardProxy? = ForwardProxy(ProcessInfo.processInfo.environment)

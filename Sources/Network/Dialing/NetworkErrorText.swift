@@ -2,7 +2,8 @@ internal import MartletPOSIX
 package import NIOCore
 internal import NIOPosix
 
-/// Describes NIO's errors as Go's `net` package does, which operators and tools know from etcd's log.
+/// Describes NIO's errors in the words of Go's `net` package, because operators and tools know those words from etcd's
+/// log.
 package enum NetworkErrorText {
     /// Returns the text of an error, such as `dial tcp 127.0.0.1:2380: connect: connection refused`. Errors that are
     /// not NIO's keep their own description.

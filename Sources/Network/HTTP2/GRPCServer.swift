@@ -19,7 +19,7 @@ public final class GRPCServer: Sendable {
     private let limit: ConnectionLimit
     private let makeService: @Sendable (any EventLoop) -> any GRPCService
     private let installHTTP1: (@Sendable (any Channel) throws -> Void)?
-    /// State shared by the connections of each event loop, created with the first connection.
+    /// For each event loop, the state that its connections share. It is created with the loop's first connection.
     private let loops: [NIOLoopBoundBox<ServerLoop?>]
     private let listeners = Mutex<[any Channel]>([])
 
@@ -52,31 +52,32 @@ public final class GRPCServer: Sendable {
         case tlsOrPlain(@Sendable (any Channel) throws -> Void)
     }
 
-    /// Listens on a TCP port; 0 lets the system choose one, which the channel's `localAddress` gives.
+    /// Listens on a TCP port. With port 0 the system chooses one, which the returned channel's `localAddress` shows.
     /// - Parameters:
-    ///   - servesHTTP: whether requests that are not gRPC are served: over HTTP/1.1 by `http1`, over HTTP/2 by the
-    ///     service if it takes them. Otherwise HTTP/1.1 connections are closed and such requests over HTTP/2 are
-    ///     refused.
-    /// - Returns: one of the listening channels, for its address; fails with the system's error, for instance when the
-    ///   port is in use.
+    ///   - servesHTTP: whether requests other than gRPC are served. HTTP/1.1 then goes to the server's `http1` closure,
+    ///     and HTTP/2 to the service if it has ``GRPCService/takesHTTP``. If this is false, HTTP/1.1 connections are
+    ///     closed, and such requests over HTTP/2 are refused.
+    /// - Returns: one of the listening channels, for its address. The future fails with the system's error, for
+    ///   instance when the port is in use.
     public func bind(
         host: String, port: Int, security: Security = .plain, servesHTTP: Bool = true
     ) -> EventLoopFuture<any Channel> {
         bind(security, servesHTTP) { $0.bind(address: host, port: port) }
     }
 
-    /// Listens on a Unix domain socket. A file that a dead server left at `unixPath` is removed; another file is not.
+    /// Listens on a Unix domain socket. A socket file that a dead server left at `unixPath` is removed, but no other
+    /// kind of file is.
     public func bind(
         unixPath: String, security: Security = .plain, servesHTTP: Bool = true
     ) -> EventLoopFuture<any Channel> {
         bind(security, servesHTTP) { $0.bind(unixDomainSocketPath: unixPath, cleanupExistingSocketFile: true) }
     }
 
-    /// Installs the handlers of a connection that carries plain HTTP from here on: for connections accepted elsewhere,
-    /// and for tests. Call on the channel's event loop, which must be one of the group's.
+    /// Serves a connection that was accepted elsewhere, or by a test. The channel must deliver unencrypted bytes. Call
+    /// this on the channel's event loop, which must belong to the server's group.
     /// - Parameters:
-    ///   - takesHTTP: whether requests over HTTP/2 that are not gRPC are served, if the service takes them.
-    ///   - http1: completes the pipeline for HTTP/1; replaces the server's own closure.
+    ///   - takesHTTP: whether HTTP/2 requests other than gRPC are served, if the service has ``GRPCService/takesHTTP``.
+    ///   - http1: completes the pipeline for HTTP/1, in place of the closure that the server was created with.
     public func install(
         on channel: any Channel, takesHTTP: Bool = false, http1: (@Sendable (any Channel) throws -> Void)? = nil
     ) throws {

@@ -11,9 +11,9 @@ public protocol GRPCService: AnyObject {
     /// server refuses them.
     var takesHTTP: Bool { get }
 
-    /// Whether the service is ready for clients. While it is not, the server withholds its SETTINGS on new connections.
-    /// gRPC clients wait for those, and use their other endpoints meanwhile. A client that sends a request without
-    /// waiting is still served.
+    /// Whether the service is ready for clients. While it is not, the server withholds its SETTINGS frame on new
+    /// connections. gRPC clients wait for that frame, and use their other endpoints meanwhile. A client that sends a
+    /// request without waiting is still served.
     var isReady: Bool { get }
 
     /// A client has connected. Later responses identify the connection by its ``ServerConnection/id``.
@@ -23,29 +23,30 @@ public protocol GRPCService: AnyObject {
     /// reported as cancelled.
     func connectionClosed(_ connection: ServerConnection)
 
-    /// Receives all calls that one read from the socket completed, at least one. Responses given before this returns
-    /// need no ``ServerConnection/flush()``. The array may be emptied or left as it is.
+    /// Receives the unary calls, at least one, whose requests were completed by one read from the socket. Responses
+    /// given before this returns need no ``ServerConnection/flush()``. The array may be emptied or left as it is.
     func receive(_ calls: inout [UnaryCall], on connection: ServerConnection)
 
-    /// Receives the new events of streaming calls, at least one, in order of arrival. Responses need no flush, as with
-    /// unary calls. Messages of a call that the service has already ended may still arrive and must be ignored.
+    /// Receives the new events of streaming calls, at least one, in order of arrival. Responses given before this
+    /// returns need no ``ServerConnection/flush()``. Messages may still arrive for a call that the service has ended,
+    /// and must be ignored.
     func receive(_ events: inout [StreamEvent], on connection: ServerConnection)
 
     /// Reports that the server is shutting down and this event loop gets no new calls. The service must end the
     /// streaming calls that would never end on their own.
     func drain()
 
-    /// Reports that a call no longer needs a response: the client reset the stream, the deadline passed (and the
-    /// connection has responded), or the connection was lost. A late response is ignored.
+    /// Reports that a call no longer needs a response, because the client reset the stream, the connection was lost, or
+    /// the deadline passed. The server itself sends the error for a passed deadline. A late response is ignored.
     func cancelled(_ stream: StreamID, on connection: ServerConnection)
 
-    /// All queued messages of a streamed response have been sent, within the client's flow-control windows: the service
-    /// can send the next. Not called after the end or a cancellation. Messages queued before this returns still need a
+    /// Reports that all queued messages of a streamed response have been sent, so the service can queue the next one.
+    /// Not called after the call has ended or was cancelled. Messages that are queued inside this method still need a
     /// ``ServerConnection/flush()``.
     func drained(_ stream: StreamID, on connection: ServerConnection)
 
-    /// Reports that a limit of the server has refused a call. This is only for metrics: the service must not use the
-    /// connection here.
+    /// Reports that the server has refused a call because of one of its limits. This is only for metrics: the service
+    /// must not use the connection here.
     func refused(_ reason: RefusalCause)
 }
 

@@ -3,8 +3,8 @@ internal import CMartletZlib
 /// Compresses and decompresses the gzip format (RFC 1952) with zlib.
 package enum Gzip {
     package enum Failure: Error {
-        /// The output exceeds the limit. The value is the size that the gzip trailer states, or the limit plus one if
-        /// the trailer states less.
+        /// The decompressed data exceeds the caller's size limit. The value is the size that the gzip trailer states,
+        /// but at least the limit plus one.
         case tooLarge(Int)
         case corrupt(String)
     }
@@ -44,7 +44,7 @@ package enum Gzip {
                 continue
             case Z_STREAM_END:
                 if consumed == input.count { return output }
-                // A gzip file may hold several members; the next one starts here.
+                // A gzip file may consist of several concatenated gzip streams. Start to read the next one.
                 guard inflateReset(&stream) == Z_OK else { throw .corrupt("gzip: invalid header") }
             case Z_BUF_ERROR:
                 throw .corrupt("unexpected EOF")
@@ -54,7 +54,7 @@ package enum Gzip {
         }
     }
 
-    /// - Returns: one gzip member that holds `input`.
+    /// Returns `input` compressed as a single gzip stream.
     package static func compress(_ input: [UInt8], isFast: Bool = false) -> [UInt8] {
         var stream = z_stream()
         let started = deflateInit2_(
@@ -80,7 +80,8 @@ package enum Gzip {
         return Array(output[..<count])
     }
 
-    /// Returns the uncompressed size that the last gzip member states in its last four bytes (ISIZE, little-endian).
+    /// Returns the uncompressed size that is stated in the last four bytes of gzip data (ISIZE, little-endian). For
+    /// concatenated gzip streams, that size covers only the last one.
     private static func trailerSize(_ input: [UInt8]) -> Int {
         guard input.count >= 18 else { return 0 }
         return input.suffix(4).reversed().reduce(0) { $0 << 8 | Int($1) }

@@ -9,12 +9,12 @@ public struct HTTP2ServerConfiguration: Sendable {
     /// The limit that is announced to clients as SETTINGS_MAX_CONCURRENT_STREAMS (etcd's `--max-concurrent-streams`).
     public var maxConcurrentStreams = UInt32.max
 
-    /// The maximum number of open streams over all connections of an event loop, whatever is announced. One connection
-    /// may open only as many streams as it leaves free for the others. Further streams are refused with REFUSED_STREAM,
-    /// which clients may retry.
+    /// The maximum number of open streams over all connections of an event loop, regardless of `maxConcurrentStreams`.
+    /// A connection may have only as many streams open as remain free for other connections. Further streams are
+    /// refused with REFUSED_STREAM, which clients may retry.
     public var maxOpenStreamsPerLoop = ClientLimits.streamsPerLoop
-    /// The budget for unfinished requests and unread responses, for all clients of the process; may be shared with
-    /// other servers.
+    /// The memory budget for the unfinished requests and unread responses of all clients. Several servers may share one
+    /// budget.
     public var memory = MemoryBudget(limit: ClientLimits.defaultBudget) {
         didSet {
             streamWindow = Int32(memory.parts.streamWindow)
@@ -31,17 +31,19 @@ public struct HTTP2ServerConfiguration: Sendable {
     /// The number of bytes that are collected for one write to the socket.
     public var maxWriteBytes = 256 << 10
 
-    /// The rate limit, as a burst and a rate per second, for streams that a client resets before their response or
-    /// makes the server reset. Above it the server closes the connection with ENHANCE_YOUR_CALM.
+    /// The rate limit on stream resets, as a burst and a rate per second. A reset counts if a client sends or provokes
+    /// it before the response. Above the limit, the server closes the connection with ENHANCE_YOUR_CALM.
     public var resetBurst = 10_000
     public var resetsPerSecond = 1_000
-    /// The rate limit, as a burst and a rate per second, for frames that serve no call: SETTINGS, PRIORITY, empty DATA,
-    /// invalid frames, and a PING that answers no data. Above it the server closes the connection.
+    /// The rate limit, as a burst and a rate per second, for frames that serve no call. These are SETTINGS, PRIORITY,
+    /// empty DATA, invalid frames, and a PING if the server has sent no data since the previous one. Above the limit,
+    /// the server closes the connection.
     public var idleFrameBurst = 1_000
     public var idleFramesPerSecond = 100
 
-    /// The minimum time between two pings of a client (etcd's `--grpc-keepalive-min-time`). Pings without an open call
-    /// also count as violations, unless they are permitted. The third violation ends the connection.
+    /// The minimum time between two pings of a client (etcd's `--grpc-keepalive-min-time`). A ping that comes sooner is
+    /// a violation. So is a ping within two hours of the last while no call is open, unless
+    /// `keepalivePermitWithoutStream` is set. The third violation ends the connection.
     public var keepaliveMinTime = TimeAmount.seconds(5)
     public var keepalivePermitWithoutStream = false
     /// The server pings after this time without received data. etcd: `--grpc-keepalive-interval`.
@@ -50,7 +52,7 @@ public struct HTTP2ServerConfiguration: Sendable {
     public var keepaliveTimeout = TimeAmount.seconds(20)
     /// Whether other processes may listen on the same port (SO_REUSEPORT). etcd: `--socket-reuse-port`.
     public var reusesPort = false
-    /// Whether ``CallMetadata/traceParent`` is set.
+    /// Whether the `traceparent` header of each call is passed on in ``CallMetadata/traceParent``.
     public var tracesCalls = false
     /// How long a new connection may take to show which protocol it speaks.
     public var detectionTimeout = TimeAmount.seconds(120)

@@ -1,15 +1,15 @@
 internal import NIOCore
 
-/// Shortens header fields that nghttp2 cannot decode, before it reads them.
+/// Shortens header fields that are too long for nghttp2, before nghttp2 reads them.
 ///
-/// nghttp2 ends the connection, with all its calls, when a name or value exceeds 64 KiB, and gRPC's C core sends such
-/// fields whatever limit the server has announced. The shortened field still exceeds the limit of a header list, so
-/// only its own call is reset. It is also still larger than the HPACK table, which therefore stays in sync with the
-/// client's.
+/// nghttp2 ends the whole connection when a name or value exceeds 64 KiB. gRPC's C core sends such fields, whatever
+/// limit the server has announced. A shortened field still exceeds the server's header size limit, so its call is
+/// reset, but no other. The field is also still too large for the HPACK table, so both sides keep the same table.
 struct LongHeaderFilter {
     /// The longest header name or value that nghttp2 decodes (`NGHTTP2_HD_MAX_NV`).
     private static let longestString: Int = 64 << 10
-    /// The maximum number of frames in one header block, which makes 1 MiB. A longer block ends the connection.
+    /// The maximum number of frames in one header block: 64 frames of 16 KiB make 1 MiB. A longer block ends the
+    /// connection.
     static let frameLimit: Int = 64
     /// The largest payload of a frame. The server leaves SETTINGS_MAX_FRAME_SIZE at this default.
     private static let frameBytes: Int = 16 << 10
@@ -20,8 +20,8 @@ struct LongHeaderFilter {
     private static let padded: UInt8 = 8
     private static let priority: UInt8 = 0x20
 
-    /// The number of bytes to pass through before the next frame begins. It starts as the length of the client's
-    /// preface.
+    /// The number of input bytes to pass through unchanged before the next frame header. It starts as the length of the
+    /// HTTP/2 client preface.
     private var passing: Int = 24
     /// Input that is held back until the rest arrives: an incomplete frame header, or the start of a long header block.
     private var held: ByteBuffer?
@@ -29,6 +29,7 @@ struct LongHeaderFilter {
     var heldBytes: Int { held?.readableBytes ?? 0 }
     var holdsBlock: Bool { heldBytes >= Self.headerBytes }
 
+    /// Takes bytes received from the client, and shortens their overlong header fields.
     /// - Parameter ignored: called for each frame that nghttp2 drops without a callback: PRIORITY, and unknown types.
     /// - Returns: the bytes that nghttp2 is to read now.
     mutating func filter(_ received: ByteBuffer, ignored: () -> Void) -> ByteBuffer {
@@ -63,8 +64,8 @@ struct LongHeaderFilter {
         var type: UInt8
         var flags: UInt8
 
-        /// Whether this is a full, unpadded frame of a header block that continues. A block that is split into smaller
-        /// frames is a flood, which is left to nghttp2.
+        /// Whether this frame has the maximum size, is unpadded, and does not end its header block. A block that is
+        /// split into smaller frames counts as a flood, which nghttp2 handles.
         var continuesBlock: Bool { flags & (endHeaders | padded) == 0 && length == frameBytes }
     }
 
@@ -77,8 +78,8 @@ struct LongHeaderFilter {
             flags: UInt8(truncatingIfNeeded: word >> 24))
     }
 
-    /// Returns the end of the header block that begins at `start`. Returns `start` if the block's frames are irregular,
-    /// and nil while the block is incomplete.
+    /// Returns the end of the header block that begins at `start`, or nil while the block is incomplete. Returns
+    /// `start` if the block has too many frames, or does not continue with well-formed, full-size CONTINUATION frames.
     private static func endOfBlock(at start: Int, in input: ByteBuffer) -> Int? {
         let stream: UInt32? = input.getInteger(at: start + 5)
         for count in 1..<frameLimit {
@@ -94,8 +95,8 @@ struct LongHeaderFilter {
         return start
     }
 
-    /// Returns the frames of a header block with its overlong strings replaced, or nil if the block has none or is
-    /// malformed.
+    /// Returns the frames of a header block in which names and values above 64 KiB are replaced by shorter filler.
+    /// Returns nil if the block has no such string, or is malformed.
     private static func shortenedBlock(_ frames: Range<Int>, in input: ByteBuffer) -> [UInt8]? {
         guard frames.count > longestString else { return nil }
         let view: ByteBufferView = input.readableBytesView
@@ -118,8 +119,8 @@ struct LongHeaderFilter {
         return output
     }
 
-    /// Returns the HPACK fields (RFC 7541 section 6) of a block with overlong strings replaced, or nil if it has none
-    /// or is malformed.
+    /// Returns the HPACK fields (RFC 7541 section 6) of `block`, with names and values above 64 KiB replaced by shorter
+    /// filler. Returns nil if the block has no such string, or is malformed.
     private static func shortenedFields(_ block: ArraySlice<UInt8>) -> [UInt8]? {
         var rest: ArraySlice<UInt8> = block
         var output: [UInt8] = []

@@ -4,35 +4,37 @@
 /// see <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 package struct MessageReader {
     package static let prefixBytes = 5
-    /// The buffer grows to at most this multiple of the bytes received. The factor is large because each growth copies
-    /// the message so far.
+    /// In a client, a message's buffer grows to at most this multiple of the bytes received. The factor is large
+    /// because each growth copies the message so far.
     private static let growth: Int = 8
 
     private var prefix: UInt64 = 0
     private var prefixCount = 0
-    /// The message length that the prefix announces, or 0 until the prefix is complete.
+    /// The message length that gRPC's 5-byte prefix announces, or 0 until the prefix is complete.
     private(set) var length = 0
     /// The part of the message received so far.
     package private(set) var bytes: [UInt8] = []
     /// True if bytes were received after the end of the message.
     package private(set) var hasSurplus = false
-    /// The buffer size that the server has granted this message; nil in a client. Beyond that size the buffer grows
-    /// only to a quarter more than has arrived.
+    /// The buffer size that the server's memory limits allow for this message, or nil in a client. If more bytes
+    /// arrive, the buffer grows to only 1.25 times their number.
     var allowance: Int?
 
     package init() {}
 
-    /// The first byte of the prefix: 0 for an uncompressed message, 1 for a compressed one. Other values are invalid.
+    /// The first byte of gRPC's message prefix: 0 for an uncompressed message, 1 for a compressed one. Other values are
+    /// invalid.
     package var format: UInt8 { UInt8(truncatingIfNeeded: prefix >> 32) }
     /// True if no byte has been received.
     package var isEmpty: Bool { prefixCount == 0 }
     package var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
-    /// The bytes that count against the client's memory. This is the buffer's capacity, because its unwritten part is
-    /// allocated too.
+    /// The bytes of memory that the partly received message takes. This is its buffer's capacity, because the unwritten
+    /// part is allocated too.
     package var heldBytes: Int { bytes.capacity }
 
-    /// Appends the next bytes.
-    /// - Returns: the announced length when it is above `limit`; the message need not be received then.
+    /// Appends the next received bytes to the message.
+    /// - Returns: the length that the message's prefix announces, if it exceeds `limit`. The rest of the message need
+    ///   not be received then.
     package mutating func append<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int) -> Int?
     where Chunk.Index == Int {
         var index = chunk.startIndex
@@ -42,7 +44,7 @@ package struct MessageReader {
     }
 
     /// Appends the bytes from `index` on that belong to this message, and advances `index` past them.
-    /// - Returns: the announced length when it is above `limit`.
+    /// - Returns: the length that the message's prefix announces, if it exceeds `limit`.
     package mutating func append<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, from index: inout Int, limit: Int
     ) -> Int? where Chunk.Index == Int {
@@ -102,7 +104,7 @@ package struct MessageReader {
     }
 }
 
-/// How messages whose compressed flag is set are compressed.
+/// The compression format of the gRPC messages that have their compressed flag set.
 package enum MessageEncoding {
     case identity
     case gzip

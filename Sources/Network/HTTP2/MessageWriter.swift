@@ -2,22 +2,23 @@ package import NIOCore
 
 /// Writes an outgoing message and its 5-byte prefix, split over as many DATA frames as needed.
 package struct MessageWriter {
-    /// The size in bytes of the largest message that ``detached()`` copies. Larger messages stay in the shared array,
-    /// because copying them would block the event loop for too long.
+    /// The size in bytes of the largest message that ``detached()`` copies into its own array. Copying a larger message
+    /// would block the event loop for too long.
     private static let largestDetached = 64 << 10
 
     private var message: ArraySlice<UInt8>
-    /// The message length in the prefix.
+    /// The length to write into the message's 5-byte gRPC prefix.
     private let messageBytes: Int
-    /// The initial value of `sent`: 0, or the length of the prefix if no prefix is to be sent.
+    /// The initial value of `sent`. It is 0, or 5 to skip gRPC's message prefix.
     private let start: Int
     private var sent: Int
     private let isCompressed: Bool
 
     package init(message: ArraySlice<UInt8>) { self.init(piece: message, ofMessage: message.count) }
 
-    /// - Parameter bytes: the length of the whole message that this piece begins. Pass nil to send no prefix, for a
-    ///   piece that continues a message or a body that is not gRPC.
+    /// Creates a writer for one piece of a message, or of a body that is not gRPC.
+    /// - Parameter bytes: the length of the whole message, if `piece` is its first piece. Otherwise pass nil, and no
+    ///   gRPC prefix is sent.
     init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?, isCompressed: Bool = false) {
         self.isCompressed = isCompressed
         message = piece
@@ -26,8 +27,8 @@ package struct MessageWriter {
         sent = start
     }
 
-    /// Returns a writer with its own copy of the message, so that the shared array can be freed. A large message is not
-    /// copied.
+    /// Returns a writer with its own copy of the message, so that the larger array which the message was sliced from
+    /// can be freed. A large message is not copied.
     func detached() -> MessageWriter {
         guard message.count <= Self.largestDetached else { return self }
         var copy = self
@@ -39,7 +40,8 @@ package struct MessageWriter {
 
     package var remaining: Int { MessageReader.prefixBytes + message.count - sent }
 
-    /// The size of the message or piece with its prefix. All of it stays in memory until the last byte has been sent.
+    /// The size of the data that this writer sends, including any gRPC prefix. All of it stays in memory until the last
+    /// byte has been sent.
     var bytes: Int { MessageReader.prefixBytes + message.count - start }
 
     package mutating func write(_ count: Int, to output: inout ByteBuffer) {
@@ -65,8 +67,8 @@ package struct MessageWriter {
     }
 }
 
-/// A response message, compressed with its request's encoding if that is worth the event loop's time. gRPC lets a
-/// server leave any message uncompressed.
+/// A response message, ready to be sent. It is compressed if the request was, and if compression is worth the event
+/// loop's time. gRPC lets a server leave any message uncompressed.
 struct OutgoingPayload {
     /// The message sizes, in bytes, that are compressed. Smaller messages gain nothing, and a larger one would delay
     /// the loop's other calls by over 100 ms.

@@ -3,29 +3,30 @@ internal import NIOCore
 /// The send queue of one call: the messages that have not been sent, and the final status once it is known. A client
 /// ends its queue with ``GRPCStatus/success``, which is not sent.
 struct OutgoingMessages {
-    /// Whether the queue holds gRPC messages. The pieces of any other body have no prefixes, and no trailers follow
-    /// them.
+    /// Whether the queue holds gRPC messages. Otherwise it holds the pieces of a plain HTTP body, which get no length
+    /// prefixes and no trailers.
     let isGRPC: Bool
     /// The largest capacity that an empty queue keeps. It is small because there may be many idle streams.
     private static let keptCapacity = 16
-    /// A message of up to this many bytes that has to wait is copied out of the array that it shares with responses to
-    /// other clients, so that the array can be freed. Larger messages may be events that several watchers share.
+    /// The size in bytes of the largest message that is copied when it has to wait in the queue. A message is a slice
+    /// of an array with responses to other clients, and the copy lets that array be freed. Larger messages are not
+    /// copied, because they may be events that several watchers share.
     private static let largestCopied = 256
 
     /// Queued messages, oldest first; the ones before `next` have been sent.
     private var writers: [MessageWriter] = []
     private var next = 0
-    /// The number of unsent bytes, including prefixes.
+    /// The number of unsent bytes, including gRPC's message prefixes.
     private(set) var queued = 0
-    /// The number of bytes in memory. A partly sent message counts in full.
+    /// The bytes that the queued messages take in memory. A partly sent message counts in full.
     private(set) var held = 0
-    /// The number of bytes still to be queued of a message that is queued in pieces.
+    /// For a message that is queued piece by piece, the number of bytes that have not been queued yet.
     private(set) var missing = 0
-    /// True once a message has been queued, or the headers of a response that is not gRPC.
+    /// True once the response has begun: a message has been queued or, for plain HTTP, the headers have.
     private(set) var hasBegun = false
     /// The final status, which is set when no more messages follow.
     private(set) var status: GRPCStatus?
-    /// True if nghttp2 found nothing to send. The body must then be resumed when there is more.
+    /// True if nghttp2 asked for data while the queue was empty. It must then be told when there is more to send.
     var isDeferred = false
 
     init(isGRPC: Bool = true) { self.isGRPC = isGRPC }
@@ -73,7 +74,8 @@ struct OutgoingMessages {
         self.status = status
     }
 
-    /// Drops queued messages when a response is cut short, except the rest of a message that has begun.
+    /// Drops the queued messages because the response is cut short. A partly sent message is kept, so that it can be
+    /// completed.
     mutating func dropQueued() {
         writers = Array(writers[next...].prefix { $0.hasBegun })
         next = 0

@@ -1,8 +1,9 @@
 internal import NIOCore
 
-/// Detects by the first bytes of a connection whether it speaks HTTP/2 (with prior knowledge), TLS where that is
-/// offered, or something else, which goes to the HTTP/1 handlers. Installs the handlers and removes itself. Also used
-/// behind TLS: the first bytes show the protocol chosen by ALPN, and clients without ALPN are served as well.
+/// Detects a connection's protocol from its first bytes, installs the handlers for that protocol, and removes itself.
+/// The protocol is HTTP/2, TLS if that is offered, or else HTTP/1.
+///
+/// The detector also runs on the decrypted bytes of a TLS connection, so that clients are served with or without ALPN.
 final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
 

@@ -5,7 +5,7 @@ internal import NIOHTTP1
 /// Collects the headers of the request that is being received. Each connection needs only one instance, because header
 /// blocks do not interleave.
 ///
-/// This is a class because a struct in ``ServerConnection`` would be copied for each property that is computed from it.
+/// This is a class because ``ServerConnection`` would copy a struct each time it reads a computed property.
 final class RequestHead {
     /// Why a call is refused before its message is read.
     struct Refusal {
@@ -15,8 +15,8 @@ final class RequestHead {
 
     /// The size of the header list so far, counted as in RFC 9113 section 10.5.1.
     private(set) var listBytes = 0
-    /// The number of the method, or -1 until it is resolved. A path that is known from an earlier call sets it at once,
-    /// and leaves ``path`` empty.
+    /// The number of the gRPC method, or -1 until the request's path is resolved. If an earlier call had the same path,
+    /// the number comes from a cache and ``path`` stays empty.
     var method = -1
     var path: [UInt8] = []
     var encoding = MessageEncoding.identity
@@ -25,12 +25,13 @@ final class RequestHead {
     /// its value.
     var metadata: [UInt8] = []
 
-    /// Whether calls are traced. If not, `traceparent` is ignored: it differs for each call and would prevent calls
-    /// from sharing their metadata.
+    /// Whether calls are traced. If not, the `traceparent` header is ignored: it differs for each call, so calls could
+    /// not share one ``CallMetadata`` object.
     var takesTraceParent = false
 
     private var authority: [UInt8] = []
-    /// The header fields after a path that names no known method, kept for requests that are not gRPC.
+    /// All header fields that follow `:path`, if that path is not a cached gRPC method. They are needed in case the
+    /// request is plain HTTP.
     private var fields: [(String, String)] = []
     private var isPost = false
     private var httpMethod = ""
@@ -55,7 +56,7 @@ final class RequestHead {
         unknownEncoding = nil
     }
 
-    /// Processes one field; an unknown one only adds to the size.
+    /// Processes one header field. A field with an unknown name only adds to the size of the header list.
     /// - Returns: the size of the header list so far.
     func receive(
         name: some RandomAccessCollection<UInt8>, value: some RandomAccessCollection<UInt8>, paths: PathTable
@@ -102,8 +103,8 @@ final class RequestHead {
 
     private static let grpc = Array("application/grpc".utf8)
 
-    /// Compares the bytes with a static string, one by one. Comparing with a `String`'s UTF-8 costs several times as
-    /// much, and an array constant would be retained for each of the eight fields of a request.
+    /// Compares `bytes` with a static string, byte by byte. A `String` would be several times slower, and an array
+    /// constant would cost a retain for each of a request's eight header fields.
     @inline(__always)
     private static func matches(_ bytes: some RandomAccessCollection<UInt8>, _ text: StaticString) -> Bool {
         guard bytes.count == text.utf8CodeUnitCount else { return false }
@@ -171,8 +172,8 @@ final class RequestHead {
             uri: String(decoding: path, as: UTF8.self), headers: headers)
     }
 
-    /// The refusal for an invalid content type, timeout or HTTP method, in grpc-go's order and wording. It is nil if
-    /// all three are valid.
+    /// The error response for a request with an invalid content type, timeout or HTTP method, or nil if all three are
+    /// valid. The order of the checks and the wording are grpc-go's.
     var protocolRefusal: Refusal? {
         if !hasContentType {
             let message = "invalid gRPC request content-type \"\(contentType ?? "")\""
@@ -188,7 +189,8 @@ final class RequestHead {
         return nil
     }
 
-    /// The refusal for an unsupported message encoding, if any. It is checked after the gRPC method has been resolved.
+    /// The error response for a request with an unsupported `grpc-encoding`, or nil. It is checked after the gRPC
+    /// method has been resolved.
     var encodingRefusal: Refusal? {
         guard let unknownEncoding else { return nil }
         return Refusal(

@@ -7,7 +7,8 @@ internal import NIOCore
 // SAFETY, for all of them: `userData` is the `ServerConnection` that owns the session and called into it, so it is
 // alive, and this is its event loop. `frame`, names, values and data are valid during the call with the counts given.
 
-/// Calls `body` with the connection, without retaining it: a request makes a dozen callbacks.
+/// Calls `body` with the connection that `userData` points to. The connection is not retained, because each request
+/// causes a dozen nghttp2 callbacks.
 /// - Returns: the result of `body`, or nil if `userData` is nil, which does not happen.
 @inline(__always)
 private func withConnection<R>(_ userData: UnsafeMutableRawPointer?, _ body: (ServerConnection) -> R) -> R? {
@@ -105,7 +106,8 @@ private func didReceive(_ frame: UnsafePointer<nghttp2_frame>, on server: Server
     }
 }
 
-/// Returns how much of the response goes into the next DATA frame; ``ServerConnection/writeBody`` writes it.
+/// The callback that tells nghttp2 how many bytes of a response go into the next DATA frame.
+/// ``ServerConnection/writeBody`` then writes those bytes.
 let readServerBody: nghttp2_data_source_read_callback = { session, stream, _, limit, flags, source, userData in
     // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
     guard let source, let flags else { return Int(NGHTTP2_ERR_CALLBACK_FAILURE.rawValue) }

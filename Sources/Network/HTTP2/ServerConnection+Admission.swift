@@ -2,12 +2,12 @@ internal import MartletAdmission
 internal import MartletConnections
 public import NIOCore
 
-// Admission control: carries out the decisions of the connection's `ClientAccount`. Backpressure is applied through the
-// window of each stream. The connection's own window stays open, because a client spreads that window over all its
-// requests, and lease renewals need it too.
+// This extension enforces the memory limits that the connection's `ClientAccount` computes. It slows a client down
+// through the flow-control window of each stream. The window of the whole connection stays open, because all requests
+// of the client share it, including lease renewals.
 extension ServerConnection {
-    /// Counts a call as in progress until ``endWork(requestBytes:)``. The client's further calls wait while too many
-    /// are in progress, so a service must not count a call that can wait for a later call, such as a lock.
+    /// Counts a call as in progress until ``endWork(requestBytes:)``. A client's new calls wait while it has too many
+    /// in progress. So a service must not count a call that may wait for a later call, as `Lock` does.
     public func beginWork(requestBytes: Int) { account.count(work: requestBytes, times: 1) }
 
     public func endWork(requestBytes: Int) { account.count(work: requestBytes, times: -1) }
@@ -35,7 +35,7 @@ extension ServerConnection {
     var level: MemoryLevel { loop.memory.level }
     var time: Int64 { Int64(now.uptimeNanoseconds) }
 
-    /// Updates the account with a stream's buffered bytes. It must be called after each change of them.
+    /// Reports a stream's buffered bytes to the connection's memory accounting. Call this whenever that amount changes.
     func count(_ slot: Int, moved: Int = 0) {
         account.update(slot, input: streams[slot].input, output: streams[slot].output, moved: moved, at: time)
     }
@@ -49,8 +49,8 @@ extension ServerConnection {
         return false
     }
 
-    /// Admits the requests for which there is memory: passes the complete ones to the service, and opens the windows of
-    /// those that are still arriving.
+    /// Lets the waiting requests proceed, as far as there is memory for them. A complete request goes to the service,
+    /// and an incomplete one gets a larger flow-control window.
     /// - Returns: whether any request was admitted.
     @discardableResult func admitRequests() -> Bool {
         readClock()
@@ -64,7 +64,7 @@ extension ServerConnection {
             }
             count(slot)
         }
-        // The caller writes any responses that the service gives during `receive`, so they need no flush.
+        // Responses that the service gives during `receive` need no flush, because this method's caller writes them.
         isReading = true
         if !calls.isEmpty { loop.service.receive(&calls, on: self) }
         isReading = false
@@ -72,11 +72,11 @@ extension ServerConnection {
         return !admitted.isEmpty
     }
 
-    /// Schedules a retry for the requests that were not admitted. While the connection holds too many bytes without
-    /// credit, the newest requests are refused.
+    /// Schedules a retry for the requests that wait for memory. If the connection has received too many bytes for which
+    /// no memory was granted, its newest requests are refused.
     func holdBackRequests() {
-        // Admit again, because admitted calls may need less memory than was set aside for them, as a lock or a
-        // compressed request does.
+        // Try the waiting requests again. The calls that have just started may need less memory than was set aside for
+        // them, as `Lock` calls and compressed requests do.
         while account.isWaiting, admitRequests() {}
         guard context != nil else { return }
         while let slot = slotsOverLimit.popLast() {
@@ -94,8 +94,8 @@ extension ServerConnection {
 
     private var initialWindow: Int { hasNarrowWindows ? ClientLimits.narrowWindow : Int(configuration.streamWindow) }
 
-    /// Widens a stream's window: for a unary call to match its credit, and for a streaming call to the configured size,
-    /// which a lowered initial window has reduced.
+    /// Widens a stream's flow-control window. A unary call gets as much as the memory granted to its request. A
+    /// streaming call gets the configured size, even while the connection's initial window is lowered.
     func openWindow(_ slot: Int) {
         let wanted: Int = streams[slot].isExchange ? Int(configuration.streamWindow) : account.window(of: slot)
         let more: Int =
@@ -114,8 +114,8 @@ extension ServerConnection {
 
     // MARK: Stalled streams
 
-    /// Ends the stalled streams that block their own connection. Returns the stalled streams that hold scarce memory,
-    /// as candidates for eviction.
+    /// Handles the streams that make no progress. Those that block other streams of this connection are ended. Those
+    /// that hold memory which is running out are returned as candidates for eviction.
     func findStalled(_ level: MemoryLevel) -> MemoryShare.Stalled? {
         guard account.held != MemoryUsage() || blocked != nil else { return nil }
         readClock()
@@ -138,7 +138,8 @@ extension ServerConnection {
         guard let blocked, now - blocked.since >= .nanoseconds(ClientLimits.stallTimeout) else {
             return (bytes, { self.evict(slots) })
         }
-        // Evict by closing the connection: no error would reach a client whose socket accepts no data.
+        // Free the memory by closing the connection, because no error would reach a client whose socket accepts no
+        // data.
         return (bytes + level.scarce(of: MemoryUsage(responses: blocked.bytes)), { self.close() })
     }
 

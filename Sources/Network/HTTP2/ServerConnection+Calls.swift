@@ -3,8 +3,8 @@ internal import MartletAdmission
 internal import MartletConnections
 internal import NIOCore
 
-// Handles the events from nghttp2, which take a call from its headers to the service. The handlers run inside the
-// session's callbacks, so they only queue work.
+// This extension handles nghttp2's events for a request, from its first header until it can go to the service. The
+// methods run inside nghttp2's callbacks, so they only queue work.
 extension ServerConnection {
     func didBeginRequest(_ stream: StreamID) {
         isSilent = false
@@ -38,7 +38,7 @@ extension ServerConnection {
         return head.receive(name: name, value: value, paths: loop.paths) <= configuration.maxHeaderListBytes
     }
 
-    /// Validates the request's headers, in grpc-go's order.
+    /// Validates the request's headers, with the checks in the same order as in grpc-go.
     func didEndHeaders(_ stream: StreamID) {
         let slot = headSlot
         headSlot = -1
@@ -74,8 +74,8 @@ extension ServerConnection {
         if hasNarrowWindows { openWindow(slot) }
     }
 
-    /// Whether the request's path names a gRPC method, cached or not. All such paths have a dot, as in
-    /// `/etcdserverpb.KV/Range`.
+    /// Whether the request's path names a gRPC method. A path without a dot is not looked up, because every method's
+    /// path has one, as in `/etcdserverpb.KV/Range`.
     private var namesMethod: Bool {
         head.method >= 0
             || head.path.contains(UInt8(ascii: ".")) && (try? loop.paths.resolve(head.path)) != nil
@@ -90,8 +90,8 @@ extension ServerConnection {
         if hasNarrowWindows { openWindow(slot) }
     }
 
-    /// Returns the metadata of the request whose headers have just ended. It usually equals that of the previous
-    /// request, whose object is then reused.
+    /// Returns the gRPC metadata of the request whose headers have just ended. The previous request's object is reused
+    /// if its metadata is the same, as it usually is.
     private func metadata() -> CallMetadata? {
         if head.metadata.isEmpty { return nil }
         if let lastMetadata, lastMetadata.encoded == head.metadata { return lastMetadata.value }
@@ -104,7 +104,8 @@ extension ServerConnection {
     where Bytes.Index == Int {
         let slot = hasErrorGoAway ? nil : session.slot(of: stream)
         if let slot, streams[slot].isExchange { return receiveMessages(slot, bytes) }
-        // Reopen only the connection's window. The stream's window opens when the call is admitted.
+        // Reopen only the connection's flow-control window. The stream's window opens when memory is granted to the
+        // request.
         session.consume(bytes.count, of: nil)
         guard let slot, streams[slot].isReceivingMessage else { return }
         switch streams[slot].receive(bytes, limit: configuration.maxMessageBytes, allowance: account.buffer(of: slot)) {
@@ -117,14 +118,14 @@ extension ServerConnection {
         if holdsTooMuch { slotsOverLimit.append(slot) }
     }
 
-    /// Reopens a stream's window by the padding of a frame, so that padding does not use up a request's credit. nghttp2
-    /// would return those bytes only once they add up to half of the window.
+    /// Returns a frame's padding to the stream's flow-control window at once, so that padding does not use up the
+    /// window granted for the message. nghttp2 would wait until such bytes add up to half of the window.
     func didReceivePadding(_ count: Int, on stream: StreamID) {
         guard let slot = session.slot(of: stream), streams[slot].isReceivingMessage else { return }
         session.widenWindow(of: stream, by: Int32(count))
     }
 
-    /// Whether the connection holds more than its share of bytes that arrived without credit, despite backpressure.
+    /// Whether the connection has received too many bytes for which no memory was granted, despite backpressure.
     var holdsTooMuch: Bool { account.held.uncredited > level.uncreditedShare }
 
     private func takesHeaders(of slot: Int) -> Bool {
@@ -184,8 +185,8 @@ extension ServerConnection {
 
     func didCloseStream(_ stream: StreamID, error: UInt32) {
         let slot = session.slot(of: stream)
-        // A reset after a response does not count against the rate limit: it costs no more than a normal call, and the
-        // Go client's KeepAliveOnce cancels that way.
+        // Rate-limit only the resets that come before any response. A later reset costs no more than a normal call, and
+        // the Go client's `KeepAliveOnce` ends its calls that way.
         let isAnswered = slot.map { streams[$0].hasSentData } ?? false
         if error != ErrorCode.noError, !isAnswered, !resets.take(now: now) { goAway("too_many_resets") }
         guard let slot else { return }
@@ -206,7 +207,7 @@ extension ServerConnection {
 
     func nextFrame(slot: Int, limit: Int) -> OutgoingMessages.Frame {
         let frame = streams[slot].nextFrame(limit: limit)
-        // The stream is reset if the client is still sending, as after an early refusal.
+        // If the response ends while the client is still sending, the stream has to be reset afterwards.
         if case .last = frame, streams[slot].isExchange, !streams[slot].requestEnded {
             refusedEarly.append(streams[slot].id)
         }
@@ -297,8 +298,8 @@ extension GRPCStatus {
     package static let tooManyQueuedBytes = GRPCStatus(
         code: resourceExhausted,
         message: "martlet: no room for the response within --client-memory-bytes; a change may have been applied")
-    /// The status of a stream that is ended because it has stalled. The code is UNAVAILABLE, so that etcd's clients
-    /// resume a watch.
+    /// The status of a stream that is ended because it holds memory and makes no progress. The code is UNAVAILABLE, so
+    /// that etcd's clients resume a watch.
     static let stalled: GRPCStatus = GRPCStatus(
         code: unavailable, message: "martlet: no room for this stalled stream within --client-memory-bytes"
     )

@@ -65,8 +65,9 @@ extension ServerConnection {
 
 // The handling of calls whose clients send a stream of messages.
 extension ServerConnection {
-    /// Holds back the messages of a streaming call until ``resumeReading(_:)``, except those in the current batch of
-    /// events. The client's window closes, which limits how much it can send.
+    /// Holds back the incoming messages of a streaming call until ``resumeReading(_:)``. Messages that are already
+    /// queued for the service are still delivered. The stream's flow-control window is not reopened, which limits how
+    /// much the client can send.
     public func pauseReading(_ stream: StreamID) {
         guard let slot = streamingSlot(stream), streams[slot].isExchange else { return }
         changeRequest(slot) { exchange in exchange.pause() }
@@ -80,7 +81,7 @@ extension ServerConnection {
         flush()
     }
 
-    /// Runs `body` on the request's side of a streaming call, and refuses the call if that throws.
+    /// Lets `body` change the receiving state of a streaming call. The call fails if `body` throws.
     @discardableResult
     private func changeRequest<R>(_ slot: Int, _ body: (Exchange) throws(GRPCStatus) -> R) -> R? {
         let before: Int = streams[slot].input
@@ -104,8 +105,8 @@ extension ServerConnection {
                 bytes, on: stream, encoding: encoding, limit: configuration.maxMessageBytes, into: &streamEvents)
             return exchange.isPaused
         }
-        // Received bytes count as progress only while the stream holds more input than output. A client that keeps
-        // sending but leaves its responses unread is still stalled.
+        // For the detection of stalled streams, received bytes count as progress only while the stream buffers more
+        // input than output. A client that keeps sending but reads no responses still counts as stalled.
         if streams[slot].input > streams[slot].output { count(slot, moved: bytes.count) }
         session.consume(bytes.count, of: isPaused == true ? nil : stream)
     }
@@ -119,7 +120,7 @@ extension ServerConnection {
     /// Passes the pending stream events to the service, including those that ``resumeReading(_:)`` has released.
     func handOverStreamEvents() {
         if streamEvents.isEmpty { return }
-        // The caller writes responses that are given during this call, so they need no flush.
+        // Responses that the service gives from here on need no flush, because this method's caller writes them.
         isReading = true
         defer { isReading = false }
         while !streamEvents.isEmpty, context != nil {
@@ -129,8 +130,8 @@ extension ServerConnection {
         }
     }
 
-    /// Drops the pending events of cancelled calls. A call that was reset in the same read that opened it never reaches
-    /// the service; for any other call the service gets only the cancellation.
+    /// Drops the events of cancelled calls that have not reached the service yet. If a call's opening event is among
+    /// them, the service never hears of the call. Otherwise it gets only the cancellation.
     func withdrawStreamEvents() {
         if cancellations.isEmpty || streamEvents.isEmpty { return }
         let gone = Set(cancellations)

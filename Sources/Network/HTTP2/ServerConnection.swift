@@ -9,9 +9,11 @@ public import NIOCore
 /// Calls are passed to the service once for each read from the socket; responses are queued and written together.
 ///
 /// Invariants:
-/// 1. A slot in `streams` is open exactly while nghttp2 knows its stream (from `didBeginRequest` to `didCloseStream`).
-/// 2. `account` counts the bytes of all open slots and of the service's work, and so does `loop.memory`.
-/// 3. The service receives a call once, and its cancellation at most once and only before it has responded.
+/// 1. An element of `streams`, called a slot, is in use exactly while nghttp2 knows its stream (from `didBeginRequest`
+///    to `didCloseStream`).
+/// 2. `account` and `loop.memory` both count the memory of all open streams, and of the calls that the service is
+///    working on.
+/// 3. The service receives each call once. It receives a cancellation at most once, and only before it has responded.
 public final class ServerConnection {
     /// Identifies the connection on its event loop. The ID is not reused for the next 2^32 connections.
     public let id: UInt32
@@ -19,9 +21,9 @@ public final class ServerConnection {
     let loop: ServerLoop
     /// Whether the service gets requests that are not gRPC.
     let takesHTTP: Bool
-    /// Whether grpc-go's rules for pings are enforced. etcd applies them only where grpc-go owns the connection, which
-    /// it does not over TLS on a port that also serves HTTP. Clients and proxies are configured for that behaviour.
-    /// Without the rules, the limit on idle frames still ends a ping flood.
+    /// Whether grpc-go's limits on client pings are enforced. etcd does not enforce them on a TLS port that also serves
+    /// HTTP, and clients and proxies rely on that. A ping flood still ends the connection there, through the rate limit
+    /// on frames that serve no call.
     private let limitsPings: Bool
     let session: Session
     private var longHeaders = LongHeaderFilter()
@@ -34,36 +36,37 @@ public final class ServerConnection {
         didSet { if account.held != counted { loop.memory.add(account.held - exchange(&counted, with: account.held)) } }
     }
     private var counted: MemoryUsage = MemoryUsage()
-    /// The slots that received data in this read while the connection was over its memory share. They are refused at
-    /// the end of the read, unless they get credit then.
+    /// The indexes in `streams` of the requests that received data in this socket read while the connection was over
+    /// its memory limit. They are refused at the end of the read, unless memory is granted to them by then.
     var slotsOverLimit: [Int] = []
     var hasNarrowWindows: Bool = false
-    /// Whether the client has answered the ping that probes a stalled connection; nil before that ping is sent. A
-    /// client whose streams block each other answers it, and a client that has merely paused does not.
+    /// Whether the client has answered the ping that is sent when its streams make no progress; nil before that ping.
+    /// An answer shows that the streams block each other, while silence shows that the client has merely paused.
     var hasAnsweredProbe: Bool?
-    /// The bytes that the socket has not accepted, and when it last accepted any. It is nil unless the channel is full.
+    /// While the channel is unwritable: the bytes that wait for the socket, and when the socket last accepted any.
+    /// Otherwise nil.
     private(set) var blocked: (bytes: Int, since: NIODeadline)? {
         didSet { loop.memory.add(MemoryUsage(responses: (blocked?.bytes ?? 0) - (oldValue?.bytes ?? 0))) }
     }
     private var hasBeenBlocked: Bool = false
-    /// The slots whose responses were queued since the last write.
+    /// The indexes in `streams` of the calls whose responses were queued since the last write.
     private var unsentResponses: [Int] = []
     /// The headers of the request that is being received.
     let head = RequestHead()
-    /// The slot of the stream that `head` belongs to, or -1 if its headers are ignored.
+    /// The index in `streams` of the request whose headers are arriving, or -1 if those headers are ignored.
     var headSlot = -1
     var lastMetadata: (encoded: [UInt8], value: CallMetadata)?
     /// Scratch arrays that ``admitRequests()`` reuses, to avoid allocations.
     var admitted: [Int] = []
     var calls: [UnaryCall] = []
-    /// Events of streaming calls since the last hand-over to the service.
+    /// The events of streaming calls that have not been passed to the service yet.
     var streamEvents: [StreamEvent] = []
     var cancellations: [StreamID] = []
     /// Streamed responses whose queued messages have all been sent.
     var drained: [StreamID] = []
-    /// Streams whose responses were complete before their requests had ended.
+    /// The streams whose responses ended while the client was still sending. They are reset once the response is sent.
     var refusedEarly: [StreamID] = []
-    /// The time at which processing of the current event began.
+    /// The time at which the connection began to handle the current socket read or write.
     var now: NIODeadline
     var deadlineTimer = DeadlineTimer()
     var pings: PingPolicy
@@ -84,8 +87,8 @@ public final class ServerConnection {
     private var keepalivePingSent: NIODeadline?
     private var awaitsDrainAcknowledgement = false
     private var isDraining = false
-    /// True once a GOAWAY that names the last stream is queued. nghttp2 accepts later streams until the frame is sent,
-    /// but they must be ignored, because their clients will retry them.
+    /// True once a GOAWAY with the last accepted stream ID is queued. Streams that open later must be ignored, because
+    /// the client will retry them. nghttp2 itself accepts them until the GOAWAY is sent.
     private(set) var hasNamedLastStream: Bool = false
     /// True once a GOAWAY with an error is queued. Further input is ignored.
     private(set) var hasErrorGoAway = false
@@ -177,8 +180,8 @@ public final class ServerConnection {
         return slot
     }
 
-    /// Returns the slot of a call that awaits its response or the next part of a streamed response, and nil for any
-    /// other call.
+    /// Returns the index in `streams` of a call to which the service may still respond or send messages, and nil for
+    /// any other call.
     func streamingSlot(_ stream: StreamID) -> Int? {
         guard context != nil, let slot = session.slot(of: stream) else { return nil }
         return streams[slot].isHandedOver || streams[slot].isStreaming ? slot : nil
@@ -215,7 +218,7 @@ public final class ServerConnection {
         if longHeaders.holdsBlock, holdsTooMuch { goAway("too_many_header_bytes") }
     }
 
-    /// Updates `now`, except during a read, which has read the clock at its start.
+    /// Sets `now` to the current time. This is skipped during a socket read, which has set `now` at its start.
     func readClock() { if !isReading, let context { now = context.eventLoop.now } }
 
     func endOfRead() {
@@ -264,8 +267,8 @@ public final class ServerConnection {
     }
 
     private func writeFrames(to context: ChannelHandlerContext) throws(HTTP2Error) -> Session.Unsent {
-        // Use a small buffer of its own for a short write to a slow client. Otherwise the client's channel would retain
-        // the loop's large shared buffer.
+        // A short write to a slow client gets a small buffer of its own. Otherwise the client's channel would keep the
+        // event loop's large shared buffer alive.
         let isShort: Bool = hasBeenBlocked && account.held.responses < configuration.maxWriteBytes / 2
         let shared: ByteBuffer? =
             isShort
@@ -277,17 +280,17 @@ public final class ServerConnection {
         return unsent
     }
 
-    /// Records how much data waits for the client, and since when.
+    /// Records how many bytes wait to be sent to the client, and since when.
     private func updateBacklog() {
         measureChannel()
-        // Copy the unsent responses: they are slices of arrays shared with other clients, and would keep those arrays
-        // in memory.
+        // Copy each unsent response. It is a slice of an array that also holds other clients' responses, and would keep
+        // that whole array in memory.
         for slot in unsentResponses where streams[slot].output > 0 { streams[slot].detachResponse() }
         // Keep only a small capacity, because there may be many idle connections.
         unsentResponses.removeAll(keepingCapacity: unsentResponses.capacity <= 256)
     }
 
-    /// Records in `blocked` how many bytes the channel buffers. Those bytes are counted only while the channel is full.
+    /// If the channel is unwritable, records in `blocked` how many bytes wait in its write buffer.
     func measureChannel() {
         guard let channel = context?.channel, !channel.isWritable else { return }
         let bytes: Int = (try? channel.syncOptions?.getOption(.bufferedWritableBytes)) ?? 0
@@ -326,7 +329,7 @@ public final class ServerConnection {
         context?.close(promise: nil)
     }
 
-    /// Timeout for the client to read the last bytes.
+    /// How long a closing connection waits for the client to read the last bytes.
     private static let closeTimeout = TimeAmount.seconds(10)
 
     private func closeAfterOutput() {
@@ -353,17 +356,19 @@ public final class ServerConnection {
 
     // MARK: Shutdown
 
-    /// The payloads that tell the server's own pings apart: for draining, for probing a stall, and for keepalive.
+    /// The payloads that tell the server's own pings apart. It pings during a shutdown, to test a client whose streams
+    /// make no progress, and for keepalive.
     private static let drainPing: UInt64 = 0x6d61_7274_6472_6169
     static let probePing: UInt64 = 0x6d61_7274_7072_6f62
     private static let keepalivePing: UInt64 = 0x6d61_7274_6b65_6570
-    /// How long the server waits for a client to acknowledge the ping that follows the first GOAWAY of a drain.
+    /// During a graceful shutdown, how long the server waits for the client to acknowledge the ping that follows the
+    /// first GOAWAY.
     private static let drainNotice = TimeAmount.seconds(1)
 
-    /// Stops accepting calls once the client has been notified, lets open ones finish, then closes.
+    /// Shuts the connection down gracefully: notifies the client, lets open calls finish, and then closes.
     ///
-    /// The first GOAWAY names no last stream, so that calls in transit are not lost; the second, after one round trip,
-    /// does.
+    /// Two GOAWAY frames are sent. The first sets no limit on stream IDs, so that calls in transit are not lost. The
+    /// second follows after one round trip, and names the last accepted stream.
     func drain() {
         guard let context, !isDraining else { return }
         if isSilent { return close() }

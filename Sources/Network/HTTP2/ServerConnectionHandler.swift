@@ -3,9 +3,9 @@ internal import NIOCore
 
 /// Connects a channel that speaks HTTP/2 to its ``ServerConnection``.
 ///
-/// While the socket's send buffer is full, reading continues for a limited number of bytes. A download over a slow link
-/// must not delay the lease renewals on the same connection, but a client that sends frames and never reads must not
-/// make the server buffer a response to each.
+/// While the socket's send buffer is full, reading continues for a limited number of bytes. Reading continues so that a
+/// slow download does not delay lease renewals on the same connection. The limit keeps a client that never reads from
+/// making the server buffer endless responses.
 final class ServerConnectionHandler: ChannelDuplexHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -21,7 +21,8 @@ final class ServerConnectionHandler: ChannelDuplexHandler {
 
     private static let readLimitWhileBlocked = 64 << 10
 
-    /// - Parameter takesHTTP: whether requests that are not gRPC are served, if the service takes them.
+    /// - Parameter takesHTTP: whether requests other than gRPC are served, if the service has
+    ///   ``GRPCService/takesHTTP``.
     init(loop: ServerLoop, takesHTTP: Bool, isSecure: Bool) {
         self.isSecure = isSecure
         self.loop = loop

@@ -9,11 +9,11 @@ final class ServerLoop {
     /// The buffer in which a connection assembles its next write. Its memory is reused once NIO has written it.
     var output = ByteBuffer()
 
-    /// The connections' share of the memory for all clients.
+    /// Counts the memory of this event loop's connections against the budget for all clients.
     let memory: MemoryShare
     /// The number of open streams over all connections of this event loop.
     var openStreams = 0
-    /// The connections that wait for admission, or for the service to be ready.
+    /// The connections, by ID, that wait for memory for their requests, or for the service to be ready.
     let waiters: Waiters<UInt32>
 
     private let eventLoop: any EventLoop
@@ -74,7 +74,7 @@ final class ServerLoop {
     }
 }
 
-/// Caches how the service has resolved the paths that clients call.
+/// Caches the method number that the service has returned for each gRPC path.
 final class PathTable {
     /// The maximum number of cached paths, far more than etcd's services have methods. Further paths are resolved on
     /// each call.
@@ -83,12 +83,12 @@ final class PathTable {
     private let service: any GRPCService
     private var known: [(path: [UInt8], method: Int)] = []
     private var last = 0
-    /// The known methods whose clients may send many messages.
+    /// The numbers of the client-streaming methods that have been resolved so far.
     private var streaming: Set<Int> = []
 
     init(service: any GRPCService) { self.service = service }
 
-    /// Whether the clients of a method that was resolved before may send many messages.
+    /// Returns whether a method is client-streaming. Its path must have been resolved before.
     func isStreaming(_ method: Int) -> Bool { !streaming.isEmpty && streaming.contains(method) }
 
     /// Returns the cached method of a path, or nil if the path has not been resolved before.
@@ -101,7 +101,7 @@ final class PathTable {
         return nil
     }
 
-    /// Resolves a path through the service.
+    /// Asks the service for the method number of a gRPC path, and caches the result.
     func resolve(_ path: [UInt8]) throws(GRPCStatus) -> Int {
         let text = String(decoding: path, as: UTF8.self)
         let name = path.first == UInt8(ascii: "/") ? path[1...] : path[...]

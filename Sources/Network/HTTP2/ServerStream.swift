@@ -7,15 +7,15 @@ internal import NIOHTTP1
 struct ServerStream {
     /// The state of the call. A reset, a deadline or the loss of the connection ends it in any state.
     enum State {
-        /// The slot waits for the next stream.
+        /// No stream uses this array element, so the connection can reuse it.
         case free
         case receivingHeaders
         case receivingMessage(MessageReader)
-        /// The service has the call and has not responded.
+        /// The call has been passed to the service, which has not responded yet.
         case handedOver
-        /// The response is being sent as the client's windows allow.
+        /// A unary response is being sent, as fast as flow control allows.
         case responding(MessageWriter)
-        /// A streamed response has begun, and is being sent as the client's windows allow.
+        /// A streamed response has begun, and is being sent as fast as flow control allows.
         case streaming(OutgoingMessages)
         /// The client may send many messages while it receives the response.
         case exchanging(Exchange)
@@ -49,7 +49,7 @@ struct ServerStream {
     var isOpen: Bool {
         if case .free = state { false } else { true }
     }
-    /// The service has the call and has not responded.
+    /// Whether the call has been passed to the service, and the response has not begun.
     var isHandedOver: Bool {
         switch state {
         case .handedOver: true
@@ -75,7 +75,7 @@ struct ServerStream {
     var isGRPC: Bool {
         if case .exchanging(let exchange) = state { exchange.response.isGRPC } else { true }
     }
-    /// Whether a response message that is sent in pieces has been queued only in part.
+    /// Whether the service is queuing a long response message piece by piece, and has not queued the last piece yet.
     var isInsideMessage: Bool {
         if case .streaming(let response) = state { response.missing > 0 } else { false }
     }
@@ -114,8 +114,8 @@ struct ServerStream {
     }
 
     /// Appends received bytes to the request message.
-    /// - Parameter allowance: the buffer size that the message has been granted.
-    /// - Returns: whether bytes follow the end of the message. They are dropped.
+    /// - Parameter allowance: the buffer size that the server's memory limits allow for the message.
+    /// - Returns: whether surplus bytes follow the end of the message. Such bytes are dropped.
     mutating func receive<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, limit: Int, allowance: Int
     ) -> Result<Bool, GRPCStatus> where Chunk.Index == Int {
@@ -166,7 +166,7 @@ struct ServerStream {
             MessageWriter(piece: message.bytes, ofMessage: message.bytes.count, isCompressed: message.isCompressed))
     }
 
-    /// Copies the response into its own memory, if it has not been sent.
+    /// Copies an unsent unary response out of the larger array that it was sliced from, so that the array can be freed.
     mutating func detachResponse() {
         guard case .responding(let body) = state else { return }
         state = .responding(body.detached())
@@ -192,7 +192,8 @@ struct ServerStream {
         }
     }
 
-    /// Returns whether nghttp2 has deferred the body and must be told that there is more to send. Clears that flag.
+    /// Returns whether nghttp2 has found the response's queue empty, and must now be told that there is more to send.
+    /// The next call returns false, unless that happens again.
     mutating func takeDeferral() -> Bool {
         withStreamedResponse { response in
             defer { response.isDeferred = false }
@@ -221,7 +222,8 @@ struct ServerStream {
 
     // MARK: Streaming calls
 
-    /// Passes the call to the service with its headers only; the client may send any number of messages.
+    /// Starts a call in which the client may send any number of messages, once its headers are complete. Returns the
+    /// call to pass to the service.
     /// - Parameter request: the head of a request that is not gRPC, or nil for a gRPC call.
     mutating func beginExchange(_ request: HTTPRequestHead? = nil) -> StreamingCall {
         guard case .receivingMessage = state else { preconditionFailure("an exchange begins in \(state)") }
@@ -232,7 +234,8 @@ struct ServerStream {
     /// Records that the response's headers are queued, although its first message is not.
     mutating func beginResponse() { withStreamedResponse { $0.begin() } }
 
-    /// Modifies the request side of an open streaming call. Input after the call's end is dropped.
+    /// Lets `body` change the receiving state of a streaming call. Returns nil without running `body` if the call has
+    /// ended.
     mutating func withRequest<R>(_ body: (Exchange) throws(GRPCStatus) -> R) throws(GRPCStatus) -> R? {
         guard case .exchanging(let exchange) = state else { preconditionFailure("no streaming call") }
         defer { input = exchange.heldBytes }
@@ -282,8 +285,8 @@ struct ServerStream {
         output = 0
     }
 
-    /// Frees the slot when its stream has closed.
-    /// - Returns: true when the service has the call and must be notified.
+    /// Marks this value as free for reuse, because its HTTP/2 stream has closed.
+    /// - Returns: true if the service is still working on the call, and must be told of the cancellation.
     mutating func close() -> Bool {
         let isServed: Bool = awaitsResponse && !isReceivingMessage
         finish()

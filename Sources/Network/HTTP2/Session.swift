@@ -16,12 +16,12 @@ final class Session {
 
     // SAFETY: made in `init`, freed in `deinit`, used on the event loop of the one connection that owns the session.
     private let pointer: OpaquePointer
-    /// The output buffer of ``fill(_:limit:)``, to which the callback for bodies appends.
+    /// The buffer that ``fill(_:limit:)`` is filling. nghttp2's `send_data` callback appends DATA frames to it.
     var output = ByteBuffer()
     private var outputLimit: Int = 0
 
-    /// The value that the callback for bodies must return: a pause once `output` is full. Without the pause, nghttp2
-    /// would send bodies until the windows are used up.
+    /// The return value for nghttp2's `send_data` callback, which pauses nghttp2 once `output` is full. Otherwise
+    /// nghttp2 would keep writing DATA frames until the flow-control windows are used up.
     var resultOfBody: Int32 { output.readableBytes < outputLimit ? 0 : NGHTTP2_ERR_PAUSE.rawValue }
 
     /// Creates a session. Its callbacks have no receiver until ``report(to:)`` is called.
@@ -34,22 +34,23 @@ final class Session {
         var option: OpaquePointer?
         try Self.check(nghttp2_option_new(&option))
         defer { nghttp2_option_del(option) }
-        // Otherwise nghttp2 would keep closed streams for its priority tree, as many as may be open: 2^32 − 1.
+        // Without this option nghttp2 keeps closed streams for its priority tree, up to the stream limit of 2^32 − 1.
         nghttp2_option_set_no_closed_streams(option, 1)
-        // Update windows by hand, so that a paused streaming call can keep its window closed.
+        // Update flow-control windows explicitly, so that a paused streaming call can keep its window closed.
         nghttp2_option_set_no_auto_window_update(option, 1)
         var session: OpaquePointer?
         let result: Int32
         switch role {
         case .server:
-            // nghttp2's HTTP validation would reset calls that Go's servers accept: those without a host, or with the
-            // path of a Unix socket as the host, which etcd's clients send. The connection validates the headers
-            // instead.
+            // Turn off nghttp2's HTTP validation, because it resets calls that Go's servers accept. For example, etcd's
+            // clients send a Unix socket's path as the host, and a call may have no host. The connection validates the
+            // headers instead.
             nghttp2_option_set_no_http_messaging(option, 1)
-            // Lift nghttp2's rate limit on resets. The connection counts them, and names the reason in its GOAWAY.
+            // Lift nghttp2's rate limit on stream resets. `ServerConnection` applies its own limit, and names the
+            // reason in its GOAWAY.
             nghttp2_option_set_stream_reset_rate_limit(option, 1 << 40, 1 << 30)
-            // Lift nghttp2's rate limit on glitches; the connection counts such frames itself. nghttp2 1.67 would also
-            // count the DATA frames that are in flight for a refused request.
+            // Lift nghttp2's rate limit on suspicious frames ("glitches"), because `ServerConnection` counts such
+            // frames itself. nghttp2 1.67 would also count the DATA frames that are in flight for a refused request.
             martlet_nghttp2_set_glitch_rate_limit(option, 1 << 40, 1 << 30)
             martlet_nghttp2_set_max_continuations(option, LongHeaderFilter.frameLimit)
             registerServerCallbacks(callbacks)
@@ -75,8 +76,8 @@ final class Session {
 
     // MARK: Bytes
 
-    /// Processes bytes received from the socket. The callbacks run inside.
-    /// - Throws: when the connection has failed; mere protocol errors are answered with GOAWAY instead.
+    /// Processes bytes received from the socket. nghttp2's callbacks run before this returns.
+    /// - Throws: when the connection has failed. Mere protocol errors are answered with GOAWAY instead.
     func receive(_ buffer: ByteBuffer) throws(HTTP2Error) {
         // SAFETY: nghttp2 reads the bytes before it returns and keeps no pointer to them.
         let result = buffer.withUnsafeReadableBytes { bytes in
@@ -85,8 +86,8 @@ final class Session {
         if result < 0 { try Self.check(Int32(result)) }
     }
 
-    /// The kinds of frames that may still be unsent after ``fill(_:limit:)``. nghttp2 sends bodies only when no other
-    /// frame waits.
+    /// The kinds of frames that may still be unsent after ``fill(_:limit:)``. `bodies` means only DATA frames, which
+    /// nghttp2 sends after all other frames.
     enum Unsent { case nothing, bodies, anyFrames }
 
     /// Appends pending output to `buffer`, until it holds `limit` bytes or a little more.
@@ -111,7 +112,8 @@ final class Session {
 
     // MARK: Streams
 
-    /// Returns the slot that ``setSlot(_:of:)`` gave the stream, or nil if the stream is closed or has no slot.
+    /// Returns the stream's index in its connection's array of calls, as stored by ``setSlot(_:of:)``. Returns nil if
+    /// the stream is closed or has no index.
     func slot(of stream: StreamID) -> Int? {
         // SAFETY: the pointer only stores the slot number plus one, and is never dereferenced.
         guard let mark = nghttp2_session_get_stream_user_data(pointer, stream) else { return nil }
@@ -123,7 +125,7 @@ final class Session {
         nghttp2_session_set_stream_user_data(pointer, stream, UnsafeMutableRawPointer(bitPattern: slot + 1))
     }
 
-    /// The other side's SETTINGS_MAX_CONCURRENT_STREAMS. nghttp2 holds further requests back.
+    /// The other side's SETTINGS_MAX_CONCURRENT_STREAMS. nghttp2 queues the requests that exceed this limit.
     var remoteStreamLimit: Int {
         Int(nghttp2_session_get_remote_settings(pointer, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS))
     }
@@ -131,7 +133,8 @@ final class Session {
     /// The highest stream ID that a callback has reported.
     var lastProcessedStream: StreamID { nghttp2_session_get_last_proc_stream_id(pointer) }
 
-    /// Submits the headers of a successful response, the body in `slot`, and the trailers.
+    /// Submits a successful gRPC response: its headers, its body and its trailers. The body is read later from the call
+    /// at index `slot` of the connection's array.
     func submitResponse(_ stream: StreamID, slot: Int, isGzip: Bool) -> Bool {
         var provider = nghttp2_data_provider()
         provider.source.fd = Int32(truncatingIfNeeded: slot)
@@ -149,7 +152,8 @@ final class Session {
         }
     }
 
-    /// Submits the headers of a response that is not gRPC's, and the body in `slot`.
+    /// Submits the headers of a plain HTTP response. The body is read later from the call at index `slot` of the
+    /// connection's array.
     func submitResponse(_ stream: StreamID, slot: Int, status: HTTPResponseStatus, _ headers: HTTPHeaders) -> Bool {
         var provider = nghttp2_data_provider()
         provider.source.fd = Int32(truncatingIfNeeded: slot)
@@ -159,17 +163,18 @@ final class Session {
         return Self.withFields(fields) { nghttp2_submit_response(pointer, stream, $0, $1, &provider) } == 0
     }
 
-    /// Lets the stream's body share the connection with others, frame by frame (RFC 9218's `incremental`). By default
-    /// nghttp2 sends the oldest response to its end.
+    /// Lets the stream's DATA frames alternate with those of other streams (RFC 9218's `incremental`). By default
+    /// nghttp2 finishes the oldest response first.
     func interleave(_ stream: StreamID) {
         var priority = nghttp2_extpri(urgency: UInt32(NGHTTP2_EXTPRI_DEFAULT_URGENCY), inc: 1)
         nghttp2_session_change_extpri_stream_priority(pointer, stream, &priority, 1)
     }
 
-    /// Resumes a body that had nothing to send when nghttp2 last read from it.
+    /// Tells nghttp2 that there is more to send on a stream whose body had run out of data.
     func resumeBody(_ stream: StreamID) { nghttp2_session_resume_data(pointer, stream) }
 
-    /// Submits the status after a body. Called while nghttp2 reads the last piece of that body.
+    /// Submits the trailers with a call's gRPC status. Called while nghttp2 reads the last piece of the response's
+    /// body.
     static func submitTrailers(_ session: OpaquePointer?, _ stream: StreamID, _ status: GRPCStatus) -> Bool {
         // SAFETY: the session is the one that called back, so it is alive; nghttp2 copies the fields.
         if status.code == GRPCStatus.ok { return submitSuccessTrailers(session, stream) }
@@ -180,10 +185,10 @@ final class Session {
         return withFields(fields) { nghttp2_submit_trailer(session, stream, $0, $1) } == 0
     }
 
-    /// Submits the status in place of the rest of a body.
+    /// Submits the trailers with a call's gRPC status now, in place of the unsent rest of the response's body.
     func submitTrailers(_ stream: StreamID, _ status: GRPCStatus) { _ = Self.submitTrailers(pointer, stream, status) }
 
-    /// Whether the other side's window for the whole connection is open.
+    /// Whether the flow-control window of the whole connection allows this side to send data.
     var hasSendWindow: Bool { nghttp2_session_get_remote_window_size(pointer) > 0 }
 
     private static func submitSuccessTrailers(_ session: OpaquePointer?, _ stream: StreamID) -> Bool {
@@ -192,7 +197,7 @@ final class Session {
         return nghttp2_submit_trailer(session, stream, &trailer, 1) == 0
     }
 
-    /// Submits a response without a message: headers and trailers in one, which end the stream.
+    /// Submits gRPC's Trailers-Only response: one header block that has the status and ends the stream.
     func submitTrailersOnly(_ stream: StreamID, httpStatus: UInt16, status: GRPCStatus) -> Bool {
         var fields = [
             (Array(":status".utf8), Array("\(httpStatus)".utf8)),
@@ -205,7 +210,7 @@ final class Session {
         return Self.withFields(fields) { nghttp2_submit_response(pointer, stream, $0, $1, nil) } == 0
     }
 
-    /// Submits a request with its body in `slot`.
+    /// Submits a request. Its body is read later from the call at index `slot` of the connection's array.
     /// - Returns: the stream, or nil when the connection accepts no more.
     func submitRequest(_ fields: [([UInt8], [UInt8])], slot: Int) -> StreamID? {
         var provider = nghttp2_data_provider()
@@ -220,7 +225,7 @@ final class Session {
     /// Reopens the other side's flow-control windows by the size of a DATA frame.
     /// - Parameter stream: the stream whose window opens as well as the connection's; nil for the connection's alone.
     func consume(_ count: Int, of stream: StreamID?) {
-        // A failure is lack of memory, which the next call into the session reports.
+        // Ignore the result. The only failure is a lack of memory, which the next call into nghttp2 reports.
         if let stream {
             _ = nghttp2_session_consume(pointer, stream, count)
         } else {
@@ -228,7 +233,8 @@ final class Session {
         }
     }
 
-    /// Reopens the window of one stream, for bytes that ``consume(_:of:)`` counted without a stream.
+    /// Reopens the flow-control window of one stream, for bytes that ``consume(_:of:)`` returned only to the
+    /// connection's window.
     func consumeWithheld(_ count: Int, of stream: StreamID) {
         _ = nghttp2_session_consume_stream(pointer, stream, count)
     }
@@ -315,7 +321,7 @@ final class Session {
     }
 }
 
-/// Error codes of RFC 9113 section 7 that we send.
+/// The HTTP/2 error codes (RFC 9113 section 7) that this module sends.
 enum ErrorCode {
     static let noError: UInt32 = 0
     static let refusedStream: UInt32 = 7

@@ -1,17 +1,17 @@
 public import NIOCore
 public import NIOHTTP1
 
-/// A call whose client may send any number of messages, delivered as soon as its headers are complete. The response is
-/// streamed: ``ServerConnection/send(_:message:)``, then ``ServerConnection/end(_:)`` or an error.
+/// A call whose client may send any number of messages. The service gets it as soon as its headers are complete, and
+/// responds with ``ServerConnection/send(_:message:)``, followed by ``ServerConnection/end(_:)`` or an error.
 ///
-/// Also used for a request that is not gRPC, if the service takes those: its messages are the pieces of its body as
-/// they arrive, and its response begins with ``ServerConnection/begin(_:status:headers:)``.
+/// A plain HTTP request is delivered as such a call too, if the service has ``GRPCService/takesHTTP``. Its messages are
+/// the pieces of its body, and its response begins with ``ServerConnection/begin(_:status:headers:)``.
 public struct StreamingCall: Sendable {
-    /// The stream of the messages and the response.
+    /// The HTTP/2 stream that carries the call.
     public let stream: StreamID
     /// The method number that ``GRPCService/resolve(_:)`` returned for the call's path.
     public let method: Int
-    /// The client's deadline, from `grpc-timeout`. The connection responds when it passes.
+    /// The client's deadline, from `grpc-timeout`. When it passes, the server fails the call with DEADLINE_EXCEEDED.
     public let deadline: NIODeadline?
     /// The headers that a service may read, or nil if the client sent none of them.
     public let metadata: CallMetadata?
@@ -49,20 +49,21 @@ public enum StreamEvent: Sendable {
 /// The state of both directions of a streaming call: the request messages that are arriving or held back, and the
 /// queued response.
 ///
-/// This is a class because `ServerStream.State` is also copied for each frame of a unary call, and a struct would
-/// double its size.
+/// This is a class because a struct would double the size of `ServerStream.State`, which is copied for each frame even
+/// of a unary call.
 ///
 /// Invariant: `waiting` holds events only while reading is paused.
 final class Exchange {
     var response: OutgoingMessages
     private(set) var isPaused = false
-    /// Bytes received while reading was paused, for which the client's window has not been reopened.
+    /// The bytes received while reading was paused. They have not been returned to the stream's flow-control window
+    /// yet.
     private(set) var unconsumed = 0
     private var reader = MessageReader()
     private var waiting: [StreamEvent] = []
     private var waitingBytes = 0
-    /// The memory that an event takes besides its message. It is counted because a client can create an empty message
-    /// with only five bytes on the wire.
+    /// The bytes of memory that a queued `StreamEvent` takes besides its message. They are counted because a client can
+    /// queue an empty message with only five bytes on the wire.
     private static let eventBytes = 96
 
     /// The bytes held for the client: its incomplete message, and the messages that wait while reading is paused.

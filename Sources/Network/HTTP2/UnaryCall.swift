@@ -3,7 +3,7 @@ public import NIOCore
 /// The ID of an HTTP/2 stream, which stands for one call on its connection. Never used twice on one connection.
 public typealias StreamID = Int32
 
-/// One complete unary call. All calls that one read from the socket completed are handed over together.
+/// A unary call whose request has arrived completely. The service gets all such calls from one socket read together.
 public struct UnaryCall: Sendable {
     /// The HTTP/2 stream on which to respond.
     public let stream: StreamID
@@ -11,7 +11,7 @@ public struct UnaryCall: Sendable {
     public let method: Int
     /// The request message, without gRPC's 5-byte prefix, decompressed.
     public var message: [UInt8]
-    /// The client's deadline, from `grpc-timeout`. The connection responds when it passes.
+    /// The client's deadline, from `grpc-timeout`. When it passes, the server fails the call with DEADLINE_EXCEEDED.
     public let deadline: NIODeadline?
     /// The headers that a service may read, or nil if the client sent none of them.
     public let metadata: CallMetadata?
@@ -25,20 +25,21 @@ public struct UnaryCall: Sendable {
     }
 }
 
-/// The request headers that the services use. If a header occurs twice, the first value counts. Calls of a connection
-/// that sent the same headers share one instance.
+/// The request headers that the services use. If a header occurs twice, the first value counts. Consecutive calls on a
+/// connection share one instance if their headers are the same.
 public final class CallMetadata: Sendable {
     /// `token`: the auth token as gRPC clients send it.
     public let token: String?
     /// `authorization`: the auth token as HTTP clients send it.
     public let authorization: String?
-    /// `hasleader` was `true`: the call must fail while the member has no leader.
+    /// Whether the `hasleader` header is `true`. The call must then fail while the member has no leader.
     public let requiresLeader: Bool
     /// The unparsed value of the `client-api-version` header. etcd refuses a value that is not UTF-8.
     public let clientAPIVersion: [UInt8]?
-    /// `grpcgateway-accept` was present: the call came through a JSON gateway.
+    /// Whether the `grpcgateway-accept` header is present, which shows that the call came through a JSON gateway.
     public let throughGateway: Bool
-    /// The unparsed value of the `martlet-max-staleness-ms` header.
+    /// The unparsed value of the `martlet-max-staleness-ms` header, which limits the age of the data that a read
+    /// returns.
     public let maxStaleness: [UInt8]?
     /// The unparsed `traceparent` header, which names the client's span (W3C Trace Context). It is nil unless the
     /// server traces calls.
@@ -59,7 +60,7 @@ public final class CallMetadata: Sendable {
     }
 }
 
-/// The result of resolving a path.
+/// The gRPC method that a request's `:path` names, or the reason why there is none.
 public enum MethodResolution: Sendable, Equatable {
     /// A unary method, with a number that the service chooses.
     case unary(Int)

@@ -1,7 +1,7 @@
 internal import Synchronization
 package import Tracing
 
-/// A span that goes to the exporter when it ends, if its trace is sampled.
+/// A tracing span. If its trace is sampled, the span is sent to the OpenTelemetry collector after it ends.
 package final class OTLPSpan: Span {
     /// The data of a span that is sent to the collector.
     package struct Record: Sendable {

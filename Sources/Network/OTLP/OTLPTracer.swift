@@ -1,17 +1,17 @@
 package import Tracing
 
 /// Records traces for an OpenTelemetry collector. A trace that a client has begun is recorded if the client samples it.
-/// Of the traces that begin here, a configured share is recorded.
+/// A trace that begins in this server is recorded with a configured probability.
 package final class OTLPTracer: Tracer {
     package typealias Span = OTLPSpan
 
     private static let header = "traceparent"
 
     private let exporter: SpanExporter
-    /// How many of every million traces that begin here are recorded.
+    /// The sampling rate, in parts per million, for traces that begin in this server and not in a client.
     private let samplesPerMillion: Int
 
-    /// - Parameter samplesPerMillion: how many of every million traces that begin here are recorded, 0 to 1,000,000.
+    /// - Parameter samplesPerMillion: the sampling rate for traces that begin in this server, from 0 to 1,000,000.
     package init(_ exporter: SpanExporter, samplesPerMillion: Int) {
         precondition((0...1_000_000).contains(samplesPerMillion), "\(samplesPerMillion) samples in a million")
         self.exporter = exporter

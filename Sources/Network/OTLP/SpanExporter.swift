@@ -9,7 +9,7 @@ internal import Synchronization
 /// Spans are collected for a second, or until they fill a request. If the collector does not accept them and the queue
 /// is full, new spans are dropped, and the log reports how many.
 package final class SpanExporter: Sendable {
-    /// Identifies the process to the collector, as attributes of the resource.
+    /// The attributes that identify this process to the collector. OpenTelemetry calls them the resource.
     package struct Service: Sendable {
         package var name: String
         /// The value of `service.instance.id`. If it is empty, the attribute is left out.
@@ -34,7 +34,7 @@ package final class SpanExporter: Sendable {
     private struct State {
         var waiting: [OTLPSpan.Record] = []
         var dropped = 0
-        /// True while a request is scheduled or in flight.
+        /// True while an export request to the collector is scheduled or in flight.
         var isSending = false
         var requestsInFlight = 0
         /// The promise that ``SpanExporter/close()`` waits on. It succeeds when all queued spans are sent.
@@ -115,8 +115,8 @@ package final class SpanExporter: Sendable {
         }
     }
 
-    /// Handles the result of a request, and schedules the next. The spans of a failed request are not retried, because
-    /// the collector may have received them.
+    /// Handles the result of an export request, and schedules the next request. After a failure the spans are not sent
+    /// again, because the collector may have received them.
     private func sent(_ count: Int, _ result: Result<[UInt8], any Error>) {
         let (sendsAtOnce, hasMore, dropped) = state.withLock { state in
             state.requestsInFlight -= 1

@@ -7,7 +7,7 @@ package struct TraceContext: Sendable, Equatable {
     package var traceID: [UInt8]
     /// The ID of the span: 8 bytes, not all zero.
     package var spanID: [UInt8]
-    /// Whether the caller records its span.
+    /// Whether the trace is sampled, so that the span is recorded.
     package var isSampled: Bool
 
     package init(traceID: [UInt8], spanID: [UInt8], isSampled: Bool) {

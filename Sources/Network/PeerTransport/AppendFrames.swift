@@ -4,8 +4,9 @@ internal import MartletRaftProto
 package import NIOCore
 package import RaftCore
 
-/// The frame types of the append stream (etcd's "msgAppV2"). A short frame omits the fields that follow from the
-/// previous frame: sender, receiver, term and previous index. Format: docs/formats/peer.md.
+/// The frame types of the stream that carries `MsgApp` messages (etcd's "msgAppV2"). An `entries` frame is short: it
+/// omits the sender, receiver, term and previous index, which follow from the previous frame. Format:
+/// docs/formats/peer.md.
 private enum AppendFrame {
     static let heartbeat: UInt8 = 0
     static let entries: UInt8 = 1
@@ -14,12 +15,13 @@ private enum AppendFrame {
     static let smallestEntry = 8
 }
 
-/// The state that both ends of an append stream derive from the last frame.
+/// The term and the last log index of the previous frame on a `MsgApp` stream. Both ends track them, so that the next
+/// frame can omit them.
 private struct AppendPosition: Equatable {
     var term = Term.zero
     var index = LogIndex.zero
 
-    /// Creates the position after `message`, at which the next ordinary append continues.
+    /// Creates the log position after the entries of `message`, where the next `MsgApp` normally continues.
     init(after message: Message) {
         term = message.term
         index = message.entries.last?.index ?? message.index
@@ -27,13 +29,14 @@ private struct AppendPosition: Equatable {
 
     init() {}
 
-    /// Returns whether the message continues at this position, so that a short frame can carry it.
+    /// Returns whether `message` appends right at this log position and in the same term. Its frame can then omit the
+    /// term and the index.
     func isContinued(by message: Message) -> Bool {
         index == message.index && term == message.logTerm && message.logTerm == message.term
     }
 }
 
-/// Writes the append stream of one connection.
+/// Encodes the stream of `MsgApp` messages to a peer (etcd's "msgAppV2"), for one connection.
 package struct AppendFrameEncoder {
     private var position = AppendPosition()
     private var scratch: [UInt8] = []
@@ -70,13 +73,13 @@ package struct AppendFrameEncoder {
     }
 }
 
-/// Decodes the append stream of one connection, which may arrive in pieces of any size. The decoder must not be used
-/// again after an error.
+/// Decodes the stream of `MsgApp` messages from a peer (etcd's "msgAppV2"), which may arrive in pieces of any size. The
+/// decoder must not be used again after an error.
 package struct AppendFrameDecoder {
     private var position = AppendPosition()
     private let from: MemberID
     private let to: MemberID
-    /// The short frame that is being read.
+    /// The progress within a frame of log entries that has arrived only in part, or nil between frames.
     private var partial: Partial?
 
     /// An upper bound for log indexes. No real log reaches it, and raft refuses such indexes too.
@@ -95,7 +98,7 @@ package struct AppendFrameDecoder {
         self.to = to
     }
 
-    /// Reads all complete messages in `buffer`; link heartbeats are dropped.
+    /// Passes all complete messages in `buffer` to `take`. The heartbeats that only keep the stream alive are dropped.
     package mutating func decode(_ buffer: inout ByteBuffer, _ take: (Message) -> Void) throws(StreamError) {
         while true {
             if partial != nil {
@@ -121,8 +124,8 @@ package struct AppendFrameDecoder {
         }
     }
 
-    /// Returns how many bytes `buffer` must hold for ``decode(_:_:)`` to make progress, judging by the bytes that it
-    /// has left undecoded.
+    /// Returns how many bytes `buffer` must hold before ``decode(_:_:)`` can make progress. `buffer` holds the bytes
+    /// that the last call left undecoded.
     package func bytesNeeded(in buffer: ByteBuffer) -> Int {
         if let partial { return partial.remaining > 0 ? buffer.bytesOfFrame(lengthAt: 0) : 8 }
         let isMessage: Bool = buffer.getInteger(at: buffer.readerIndex) == AppendFrame.message
@@ -145,7 +148,8 @@ package struct AppendFrameDecoder {
         return message
     }
 
-    /// Continues a short frame; its entries are read as they arrive, so that a large frame is not buffered twice.
+    /// Continues to read a frame of log entries, and returns its `MsgApp` once the frame is complete. Each entry is
+    /// decoded as it arrives, so that a large frame is not buffered twice.
     private mutating func continueEntries(_ buffer: inout ByteBuffer) throws(StreamError) -> Message? {
         guard var reading = partial else { return nil }
         partial = nil

@@ -1,8 +1,8 @@
 package import Base
 package import RaftCore
 
-/// A client's call that a follower forwards among raft's messages, or the leader's answer to it. Format:
-/// docs/formats/peer.md, "Forwarded calls".
+/// A client's lease request or learner promotion that a follower forwards to the leader, or the leader's answer. These
+/// frames travel inside raft messages. Format: docs/formats/peer.md, "Forwarded calls".
 package struct CallFrame: Equatable, Sendable {
     package enum Kind: UInt8, Sendable, CaseIterable {
         case renewal = 1, timeToLive, timeToLiveWithKeys, promotion
@@ -11,7 +11,7 @@ package struct CallFrame: Equatable, Sendable {
     package enum Content: Equatable, Sendable {
         /// A call, with the ID of the lease or of the learner that it concerns.
         case call(UInt64)
-        /// An answer, with the status and body that the call's HTTP route would return.
+        /// The leader's answer, with the status and body that it would return if the call were forwarded over HTTP.
         case answer(status: UInt16, body: [UInt8])
     }
 
@@ -44,7 +44,8 @@ package struct CallFrame: Equatable, Sendable {
         }
     }
 
-    /// Decodes the frames in a message's context. Returns nil if a frame is truncated or of an unknown kind.
+    /// Decodes the frames in the `context` field of a raft message. Returns nil if a frame is truncated or of an
+    /// unknown kind.
     package static func decode(_ bytes: [UInt8]) -> [CallFrame]? {
         var rest = bytes[...]
         func take(_ count: Int) -> ArraySlice<UInt8>? {
@@ -71,8 +72,8 @@ package struct CallFrame: Equatable, Sendable {
 }
 
 extension Message {
-    /// Creates a `MsgReadIndexResp` that carries call frames in its context. Raft's own responses of this type have a
-    /// term and an entry, so a member that does not know call frames drops the message.
+    /// Creates a `MsgReadIndexResp` whose context carries encoded ``CallFrame``s. Unlike a real response it has no term
+    /// and no entry, so a member that does not know such frames drops it.
     package init(callFrames: [UInt8], from: MemberID, to: MemberID) {
         self.init(type: .readIndexResponse, to: to, from: from, context: callFrames)
     }

@@ -4,18 +4,20 @@ internal import MartletMemberCore
 internal import NIOCore
 internal import RaftCore
 
-/// Carries forwarded client calls, and their answers, to and from one Martlet peer. They travel on raft's streams, so
-/// they need no connection of their own. Each uses the stream that is nearly idle in its direction: calls use the
-/// append stream, because the general stream carries a follower's proposals, and answers use the general stream. Used
-/// on its event loop only.
+/// Carries forwarded lease requests and learner promotions, and their answers, to and from one Martlet peer. They
+/// travel on the two raft streams, so they need no connection of their own. Used on its event loop only.
+///
+/// Each direction uses its less busy stream. A follower sends calls on the `MsgApp` stream, because its proposals take
+/// the other stream. The leader answers on that other stream.
 final class CallTunnel {
-    /// The time after which an unanswered lease request counts as lost. The leader answers within one second, and
-    /// another second is allowed on top.
+    /// The time after which a forwarded lease request counts as lost. It is the one second within which the leader
+    /// answers, plus a margin of one second.
     private static let answerTimeout: TimeAmount = .seconds(2)
-    /// How long frames are batched while no stream is open and each message needs its own POST. The batching keeps them
-    /// from crowding out raft's messages.
+    /// How long forwarded calls and answers are batched while no raft stream is open and each message needs its own
+    /// POST. Without batching they could crowd out raft's messages.
     private static let postInterval: TimeAmount = .milliseconds(100)
-    /// The status of an answer that is too long for the tunnel.
+    /// The status that replaces an answer which is too long for a raft stream. The follower then repeats the call over
+    /// HTTP.
     private static let tooLarge: UInt16 = 413
 
     private unowned let core: TransportCore
@@ -24,9 +26,10 @@ final class CallTunnel {
     private var calls: [UInt8] = []
     private var answers: [UInt8] = []
     private var isFlushDue: Bool = false
-    /// The lease requests that await an answer, by number. The member limits how many there are.
+    /// The forwarded lease requests that await the leader's answer, by call number. The member limits how many there
+    /// are.
     private var awaited: [UInt64: (request: ForwardedLeaseRequest, due: NIODeadline)] = [:]
-    /// The numbers of promotions without an answer.
+    /// The call numbers of the forwarded learner promotions that await the leader's answer.
     private var promotions: Set<UInt64> = []
     private var timer: Scheduled<Void>?
 
@@ -49,8 +52,8 @@ final class CallTunnel {
         queue(CallFrame(.promotion, number: promotion.number, .call(promotion.learner.rawValue)))
     }
 
-    /// Gives up on all unanswered calls, because a stream has ended and may have lost them. The member retries the
-    /// lease requests, and the promotions fail with a timeout.
+    /// Gives up on all unanswered forwarded calls, because they may have been lost with a raft stream that has ended.
+    /// The member retries lease requests, while learner promotions fail with a timeout.
     func retryAll() {
         retry(dueBy: .distantFuture)
         for number in exchange(&promotions, with: []) { core.report(.promoted(number: number, .timeout)) }
@@ -87,8 +90,8 @@ final class CallTunnel {
             return nil
         }
         let answer = LeaseResponse(status: Int(status), body: body, to: LeaseRequest(kind, of: .none))
-        // Accept an answer that arrives after its timeout, or no request would succeed over a slow link. Drop a late
-        // refusal, because its request has already been reported as lost.
+        // Accept an answer even after its request has timed out, or no request would succeed over a slow link. Drop a
+        // late error, because the request has already been reported as lost.
         return answer == nil && request == nil ? nil : (frame.number, answer)
     }
 
@@ -107,7 +110,8 @@ final class CallTunnel {
                 calls.append((frame, request))
             case (.call(let id), nil):
                 core.endpoints.promote(String(id)) { [weak self] in
-                    // Omit the body of a success: it is the member list, which the follower does not read.
+                    // Omit the body after a successful promotion: it is the member list, which the follower does not
+                    // read.
                     self?.answer(frame, status: $0.status, body: $0.status == 200 ? [] : $0.body)
                 }
             }

@@ -2,8 +2,9 @@ package import Base
 internal import MartletBackend
 package import MartletIntegrity
 
-/// The HTTP header in which Martlet members exchange their apply checksums, as an extension of etcd's protocol. A
-/// member adds it to the response to a probe that requests it. Format: docs/formats/peer.md.
+/// The HTTP header in which Martlet members exchange checksums of what their applied entries did, to detect diverging
+/// data. It extends etcd's protocol: a member adds it when a peer's probe (`/raft/probing`) asks for it. Format:
+/// docs/formats/peer.md.
 package struct ChecksumHeader: Equatable, Sendable {
     package var cluster: ClusterID
     package var member: MemberID
@@ -15,7 +16,7 @@ package struct ChecksumHeader: Equatable, Sendable {
         self.checksums = checksums
     }
 
-    /// The value that a probe sends in this header to request the checksums.
+    /// The value that a peer sends in this header to ask for the checksums: the version of the checksum format.
     static let request = String(ApplyChecksum.version)
 
     private static let quarantine = "quarantine"
@@ -28,7 +29,7 @@ package struct ChecksumHeader: Equatable, Sendable {
         return text
     }
 
-    /// Parses the header's value. Returns nil if it is not in the format of this checksum version.
+    /// Parses the header's value. Returns nil if it is malformed, or has another version of the checksum format.
     package init?(_ text: String) {
         var parts = text.split(separator: " ", omittingEmptySubsequences: false)
         let isQuarantined = parts.count > 4 && parts[4] == Self.quarantine

@@ -5,8 +5,8 @@ package import NIOHTTP1
 // NIO's HTTP handlers would only wrap and unwrap each message, so the handlers in this file bypass them. See
 // docs/internals/network.md.
 
-/// Sends the body of a stream's response in chunks, bypassing the HTTP handlers. It sits in the pipeline between TLS
-/// and the HTTP handlers.
+/// Sends the chunked body of the endless HTTP response that is a raft stream, bypassing NIO's HTTP handlers. It sits in
+/// the pipeline between TLS and the HTTP handlers.
 package final class ChunkedBodyEncoder: ChannelOutboundHandler {
     package typealias OutboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
@@ -18,21 +18,21 @@ package final class ChunkedBodyEncoder: ChannelOutboundHandler {
     package func handlerAdded(context: ChannelHandlerContext) { self.context = context }
     package func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
-    /// Writes one chunk, formatted by ``ChunkWriter``, to the socket. To be called on the channel's event loop, after
-    /// the response's head with the chunked coding has been written. Dropped when the channel is closed.
+    /// Writes one chunk, formatted by ``ChunkWriter``, to the socket. The chunk is dropped if the channel is closed.
+    /// Call this on the channel's event loop, after writing a response head with `Transfer-Encoding: chunked`.
     package func write(_ chunk: ByteBuffer) {
         context?.writeAndFlush(wrapOutboundOut(chunk), promise: nil)
     }
 }
 
-/// Passes the body of a stream's response to its receiver, bypassing the HTTP handlers. It sits in the pipeline between
-/// TLS and the HTTP handlers. The response's head goes through those handlers, and so does the body unless ``divert()``
-/// is called.
+/// Passes the body of the endless HTTP response that is a raft stream to a ``ResponseReceiver``, bypassing NIO's HTTP
+/// handlers. It sits in the pipeline between TLS and those handlers. The response's head goes through the handlers, and
+/// so does the body unless ``divert()`` is called.
 package final class ChunkedBodyDecoder: ChannelInboundHandler {
     package typealias InboundIn = ByteBuffer
     package typealias InboundOut = ByteBuffer
 
-    /// Receives the body once it is diverted.
+    /// Gets the response's body directly, once ``divert()`` has been called.
     private let receiver: any ResponseReceiver
     private var state = State.head
     private var headEnd = HeadEnd()
@@ -48,7 +48,8 @@ package final class ChunkedBodyDecoder: ChannelInboundHandler {
 
     package init(_ receiver: any ResponseReceiver) { self.receiver = receiver }
 
-    /// Diverts the body, which must be in chunks, from the HTTP handlers. To be called while the head is received.
+    /// Makes the response's body bypass NIO's HTTP handlers. The body must be chunked. Call this while handling the
+    /// response's head.
     package func divert() {
         if state == .passing { state = .diverted }
     }
@@ -86,7 +87,7 @@ package final class ChunkedBodyDecoder: ChannelInboundHandler {
 }
 
 extension HTTPResponseHead {
-    /// Whether chunked is the only coding of the body.
+    /// Whether the response's `Transfer-Encoding` is `chunked` and nothing else.
     package var isChunked: Bool {
         version == .http1_1 && headers[canonicalForm: "Transfer-Encoding"] == ["chunked"]
     }
@@ -97,7 +98,7 @@ private struct HeadEnd {
     /// How many bytes of "\r\n\r\n" the input so far ends with.
     private var matched = 0
 
-    /// - Returns: how many of the bytes belong to the head, or nil if the head does not end within them.
+    /// Returns how many of `bytes` belong to the response's head, or nil if the head does not end within them.
     mutating func find(in bytes: ByteBufferView) -> Int? {
         for (offset, byte) in bytes.enumerated() {
             let expected: UInt8 = matched % 2 == 0 ? 0x0D : 0x0A

@@ -40,7 +40,7 @@ package struct ChunkWriter {
     }
 }
 
-/// Why a body in chunks is invalid.
+/// The reason why an HTTP body in chunked encoding is invalid.
 package enum ChunkError: Error, Equatable, CustomStringConvertible {
     case invalidSize
     /// A chunk, or a line, does not end where it should.

@@ -28,9 +28,8 @@ package struct ClusterDirectory: Sendable {
         return nil
     }
 
-    /// Returns the members that are running as a part of this cluster. A member qualifies if one of its peer URLs
-    /// answers with the cluster's ID and with a member list that includes the member. All requests are sent at the same
-    /// time.
+    /// Returns those of `members` that are running in `cluster`. A member counts if one of its peer URLs answers with
+    /// that cluster ID, and with a member list that includes the member. All requests are sent at the same time.
     package func running(_ members: [ClusterMember], in cluster: ClusterID) -> EventLoopFuture<[ClusterMember]> {
         let answers: [EventLoopFuture<MemberID?>] = members.flatMap { member in
             member.peerURLs.map { url in
@@ -87,7 +86,8 @@ package struct ClusterDirectory: Sendable {
         return false
     }
 
-    /// The members' responses to a request for their hash, ordered by ID. All requests are sent at the same time.
+    /// Asks all `members` at once for the hash of their keys at `revision`, and returns the responses ordered by member
+    /// ID.
     package func hashes(
         of members: [ClusterMember], atRevision revision: Int64, in cluster: ClusterID
     ) async -> [PeerHash] {

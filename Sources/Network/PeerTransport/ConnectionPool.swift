@@ -3,24 +3,25 @@ internal import NIOHTTP1
 
 /// The connections on which clients' calls are forwarded to one peer over HTTP. Used on its event loop only.
 ///
-/// One connection is opened together with the raft streams, and kept alive by probes. A request takes the first
-/// connection that is free, and never waits for a particular dial: a new connection is used only once it has answered a
-/// probe.
+/// One connection is opened together with the raft streams, and kept alive by probes (`GET /raft/probing`). A new
+/// connection is used only after it has answered a probe. A request takes whichever connection is free first, so it
+/// never waits for one particular dial.
 final class ConnectionPool {
-    /// The time after which a surplus idle connection is closed. The pool closes it before the peer does, because a
+    /// The time after which an extra idle connection is closed. It is shorter than the peer's idle timeout, because a
     /// close by the peer could lose a request.
     private static let idleTime: TimeAmount = .seconds(3)
 
     private let core: TransportCore
     private let urls: () -> [String]
     private let stream: () -> PeerTarget?
-    /// A counter that selects the target to dial: the stream's address, or one of the URLs. A failed dial increments
-    /// it.
+    /// A counter that selects where to dial the peer: at the address of an open raft stream, or at one of the peer's
+    /// URLs. A failed dial increments it.
     private var attempt: Int = 0
     /// The idle connections, with the most recently used at the end.
     private var idle: [Link] = []
     private var busy: [ObjectIdentifier: Link] = [:]
-    /// The number of connections in `busy` that have not answered their first probe.
+    /// The number of connections in `busy` that are new, and have not answered the test request that precedes their
+    /// first use.
     private var opening: Int = 0
     private var waiting: CircularBuffer<Waiting> = CircularBuffer(initialCapacity: 0)
     private var isClosed: Bool = false
@@ -28,7 +29,7 @@ final class ConnectionPool {
     private struct Link {
         var connection: PersistentConnection
         var url: String
-        /// The address to which the raft stream was connected when this connection was opened.
+        /// The peer's address, as used by a raft stream at the time when this connection was opened.
         var streamAddress: SocketAddress?
         var idleSince: NIODeadline = .distantPast
     }
@@ -56,8 +57,8 @@ final class ConnectionPool {
         dispatch()
     }
 
-    /// Keeps one connection alive by probing or opening it, and closes the idle connections left over from a burst.
-    /// While the peer is reachable, call this more often than the peer closes idle connections.
+    /// Keeps one connection open, by dialling or by sending a test request, and closes the idle connections left over
+    /// from a burst. While the peer is reachable, call this at intervals shorter than the peer's idle timeout.
     func keepOne() {
         guard !isClosed else { return }
         while let first = waiting.first, first.deadline <= core.eventLoop.now {
@@ -97,7 +98,7 @@ final class ConnectionPool {
         while opening < min(waiting.count, PeerLimits.forwardingDials), busy.count < PeerLimits.connections {
             let before = opening
             open()
-            // The dial has failed at once, and so would the next.
+            // Stop if the dial has failed immediately, because the next one would too.
             if opening <= before { return }
         }
     }
@@ -139,8 +140,9 @@ final class ConnectionPool {
             busy[ObjectIdentifier(link.connection)] = nil
             switch result {
             case .success:
-                // If the response closed the connection, send the next request on a new one without a probe. Behind a
-                // proxy that keeps no connection open, the pool would otherwise probe forever.
+                // If the response closed the connection, send the next request on a new one without testing that first.
+                // Behind a proxy that closes after every response, the pool would otherwise send nothing but test
+                // requests.
                 if !link.connection.isReady(for: link.url), let next = waiting.popFirst() {
                     use(link, for: next.request, next.finish)
                 } else {

@@ -6,10 +6,10 @@ internal import Synchronization
 
 /// The destination of a database that is sent to another member. Called on the event loop.
 package protocol DatabaseWriter: AnyObject {
-    /// Whether the next piece can be written now. The writer must call `DatabaseReadAhead.resume` when this becomes
-    /// true.
+    /// Whether the next piece of the database can be written now. The conforming type must call
+    /// `DatabaseReadAhead.resume` when this becomes true.
     var isWritable: Bool { get }
-    /// Sends the next piece, and completes the promise when its memory may be reused.
+    /// Sends the next piece of the database, and completes `done` when the piece's memory may be reused.
     func write(_ piece: ByteBuffer, done: EventLoopPromise<Void>)
     /// Called when the whole database has been written.
     func wroteAll()
@@ -17,24 +17,24 @@ package protocol DatabaseWriter: AnyObject {
     func readingFailed(_ error: any Error)
 }
 
-/// Reads a copy of the database for a socket, on a thread of the pool, one piece ahead of the socket. Used on its event
-/// loop only.
+/// Reads a copy of the database for sending to a peer. A background thread reads the next piece while the socket sends
+/// the previous one. Used on its event loop only.
 ///
-/// A piece's memory is reused once the socket has accepted the piece. The pieces add up to a full socket buffer and one
-/// more piece.
+/// A piece's memory is reused once the socket has accepted it, so at most a full socket buffer plus one piece is in
+/// memory.
 package final class DatabaseReadAhead {
     private let copy: BackendCopy
     private weak var writer: (any DatabaseWriter)?
     private let pace: Pace
     private let threads: NIOThreadPool
     private let eventLoop: any EventLoop
-    /// The number of bytes that have been passed to the writer.
+    /// The number of the database's bytes that have been passed on for sending.
     package private(set) var offset: Int64 = 0
     private var spare: [Piece] = []
     private var isReading = false
     private var isOver = false
 
-    /// The rate limit for sending: the size of the pieces, and the delay before each.
+    /// The rate limit for sending a database, as the size of its pieces and the delay before each piece.
     package struct Pace {
         /// The size of a piece, in bytes.
         package var pieceBytes: Int
@@ -79,7 +79,8 @@ package final class DatabaseReadAhead {
 
     package var size: Int64 { copy.size }
 
-    /// Reads the next piece, unless one is being read or delayed, all is read, or the writer is full.
+    /// Reads the next piece of the database, if the destination can take it. Does nothing while an earlier piece is
+    /// being read or waits for the rate limit, or after the end.
     package func resume() {
         guard !isReading, !isOver, let writer, writer.isWritable else { return }
         guard offset < size else {
@@ -94,7 +95,6 @@ package final class DatabaseReadAhead {
         eventLoop.scheduleTask(in: TimeAmount(wait)) { bound.value.read(count) }
     }
 
-    /// Stops reading.
     package func stop() { isOver = true }
 
     private func read(_ count: Int) {
@@ -120,7 +120,7 @@ package final class DatabaseReadAhead {
             if offset < size { resume() }
             let done = eventLoop.makePromise(of: Void.self)
             let bound = NIOLoopBound(self, eventLoop: eventLoop)
-            // Reuse the piece whether or not it was sent. The writer handles a failure.
+            // Reuse the piece's buffer even if sending has failed. `writer` handles that failure.
             done.futureResult.whenComplete { _ in bound.value.spare.append(piece) }
             writer.write(piece.content, done: done)
             resume()

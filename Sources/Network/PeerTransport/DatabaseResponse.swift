@@ -12,7 +12,7 @@ final class DatabaseResponse: DatabaseWriter {
     private let record: PeerMetrics
     private let channel: any Channel
     private var database: DatabaseReadAhead?
-    /// The offset at the last call of ``hasProgressed()``.
+    /// The number of bytes that had been sent at the last call of ``hasProgressed()``.
     private var seenOffset: Int64 = -1
     private var isOver = false
 
@@ -56,8 +56,8 @@ final class DatabaseResponse: DatabaseWriter {
         channel.close(promise: nil)
     }
 
-    /// Returns whether anything was sent since the last call. The caller drops a receiver that makes no progress,
-    /// because it would keep the copy of the database open.
+    /// Returns whether any bytes were sent since the last call. If not, the caller disconnects the peer, because the
+    /// transfer keeps a copy of the database open.
     func hasProgressed() -> Bool {
         guard let offset = database?.offset else { return true }
         defer { seenOffset = offset }

@@ -3,9 +3,8 @@ package import NIOCore
 package import NIOPosix
 package import Platform
 
-/// Writes a database to disk while it is received from another member. One pool thread writes the data that has arrived
-/// since its last write, while another syncs what has been written, so that little is left to sync at the end. Used on
-/// its event loop only.
+/// Writes a database to disk while it is received from another member. One background thread writes the arriving data
+/// while another syncs the file, so that little is left to sync at the end. Used on its event loop only.
 package final class DatabaseWriteBehind {
     private let storage: SnapshotStorage
     private let number: Int
@@ -28,25 +27,26 @@ package final class DatabaseWriteBehind {
 
     private enum Stage {
         case receiving
-        /// All data has been received; the rest is written and synced.
+        /// All data has been received, and what remains of it is being written and synced.
         case finishing(Ending, (Result<Database, any Error>) -> Void)
         /// The transfer has finished or was cancelled, but a thread may still be working on the file.
         case over
     }
 
-    /// The last step for a database that is complete and synced. Runs on a thread of the pool.
+    /// The caller's last step, such as a rename, for a received database that is complete and synced. Runs on a
+    /// background thread.
     package typealias Ending = @Sendable (SnapshotStorage, any DiskFile) throws -> Void
 
     /// A database that has been received completely.
     package struct Database: Sendable {
-        /// The file's path before the last step renames it.
+        /// The path under which the file was written. The caller's ``Ending`` may have renamed it since.
         package var path: String
         package var bytes: Int64
         /// The duration of the final sync, which covers the data that earlier syncs have not.
         package var syncDuration: Duration
     }
 
-    /// The error for a body that contained no database.
+    /// The error for an HTTP body that ended without any bytes of a database.
     package struct Missing: Error, CustomStringConvertible {
         package var description: String { "no database" }
     }
@@ -87,14 +87,14 @@ package final class DatabaseWriteBehind {
         startWriting()
     }
 
-    /// Cancels the transfer: removes the file, and makes no further callbacks. A database that has already been
-    /// received and written completely is still finished.
+    /// Cancels the transfer: removes the file, and makes no further callbacks. It is too late for that once the whole
+    /// database has been received and written.
     package func discard() {
         stage = .over
         pending = []
         pendingBytes = 0
-        // Resume reading and drop the remaining data, because the sender reads the response only after it has sent
-        // everything.
+        // Resume reading from the socket and drop the remaining data, because the sender reads the error response only
+        // after it has sent everything.
         if isPaused { setPaused(false) }
         removeFile()
     }
@@ -126,7 +126,7 @@ package final class DatabaseWriteBehind {
                     offset += Int64(chunk.readableBytes)
                 }
             } catch {
-                // This task has created the file, so it has to remove it.
+                // If this write has created the file, no other code knows of the file yet, so remove it here.
                 if known == nil { storage.discard(file) }
                 throw error
             }
@@ -148,7 +148,8 @@ package final class DatabaseWriteBehind {
             written += Int64(result.bytes)
             if case .over = stage { return removeFile() }
             pendingBytes -= result.bytes
-            // Resume reading only when half of the buffer is free, so that it is not toggled for every chunk.
+            // Resume reading from the socket only when half of the buffer is free, so that reading does not pause and
+            // resume for every chunk.
             if isPaused, pendingBytes <= PeerLimits.snapshotBufferBytes / 2 { setPaused(false) }
             startSyncing()
             startWriting()
@@ -175,8 +176,8 @@ package final class DatabaseWriteBehind {
     // MARK: The end
 
     private func startFinishing() {
-        // Wait for a running sync. The kernel reports a write error only once, so the final sync would miss an error
-        // that the running sync receives.
+        // Wait until a background sync has finished. The kernel reports a write error only once, so the final sync
+        // would miss an error that went to the background sync.
         guard !isSyncing, case .finishing(let ending, let done) = stage else { return }
         guard let file else { return fail(Missing()) }
         stage = .over

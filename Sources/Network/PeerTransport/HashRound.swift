@@ -5,7 +5,7 @@ internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Collects the responses of all members to one request for their hash.
+/// Collects the responses when all members are asked for the hash of their keys (`/members/hashkv`).
 final class HashRound {
     private var remaining: Int
     private var hashes: [PeerHash] = []
@@ -20,7 +20,7 @@ final class HashRound {
         if count == 0 { finish([]) }
     }
 
-    /// Adds the response to one request.
+    /// Adds one member's response, or its failure to respond.
     func add(_ hash: PeerHash) {
         hashes.append(hash)
         remaining -= 1
@@ -110,8 +110,8 @@ extension MemberHash {
 }
 
 extension PeerHash.State {
-    /// Parses the state header that Martlet members add: the revision, the applied index, and 1 if the member is
-    /// quarantined or else 0. An example is `17 42 0`.
+    /// Parses the `X-Martlet-State` header, such as `17 42 0`. The fields are the member's revision, its applied index,
+    /// and 1 if it is quarantined because its data differs from the cluster's, or else 0.
     init?(_ text: String) {
         let parts = text.split(separator: " ")
         guard parts.count == 3, let revision = Int64(parts[0]), let applied = UInt64(parts[1]) else { return nil }
@@ -121,7 +121,8 @@ extension PeerHash.State {
     var text: String { "\(revision) \(applied) \(isQuarantined ? 1 : 0)" }
 }
 
-// The requests with which members detect and repair state divergence. Used on the event loop only.
+// This extension sends the requests with which members detect and repair differences between their data. Used on the
+// event loop only.
 extension TransportCore {
     func perform(_ work: CorruptionWork) {
         switch work {
@@ -161,9 +162,9 @@ extension TransportCore {
         }
     }
 
-    /// Handles another member's report that this member's data differs from its own.
-    /// - Parameter finish: called once, with this member's finding. When too many reports are waiting, the oldest gets
-    ///   nil, because its sender has probably given up.
+    /// Handles a peer's report that the two members' data differ.
+    /// - Parameter finish: called once, with the result of this member's check of its own data. When too many reports
+    ///   are waiting, the oldest gets nil, because its sender has probably given up.
     func divergenceReported(_ finish: @escaping (SelfCheckResult?) -> Void) {
         if divergenceReports.count >= PeerLimits.divergenceReports, let oldest = divergenceReports.keys.min() {
             divergenceReports.removeValue(forKey: oldest)?(nil)

@@ -5,8 +5,8 @@ internal import NIOCore
 ///
 /// etcd keeps up to 1,024 idle connections to each peer, and relies on the peer to close them.
 final class IdleConnections {
-    /// How long a connection that awaits a request is safe from eviction. This allows for a handshake and the first
-    /// request over a high-latency link.
+    /// How long a connection may wait for a request before it can be closed to make room for others. This allows for a
+    /// handshake and the first request over a high-latency link.
     private static let leastAge: TimeAmount = .seconds(1)
 
     private struct Idle {
@@ -16,14 +16,14 @@ final class IdleConnections {
         /// The time at which the connection is closed as idle. It is `distantFuture` while a request is awaited or
         /// arriving, because handshakes and requests have their own timeouts.
         var closesAt: NIODeadline
-        /// Whether to evict this connection after all others. It is set on ports that also serve gRPC, whose activity
-        /// this type cannot see.
+        /// Whether to close this connection last when room is needed. It is set on ports that also serve gRPC, because
+        /// gRPC traffic is invisible here and the connection may not really be idle.
         var yieldsLast: Bool = false
     }
 
     private let eventLoop: any EventLoop
-    /// The number of open connections above which idle ones are evicted. It is below the listeners' limit, so that they
-    /// do not pause while there is an idle connection.
+    /// The number of open connections above which idle ones are closed. It is below the listeners' connection limit, so
+    /// that an idle connection never keeps a new one from being accepted.
     private let capacity: Int
     private var open: Set<ObjectIdentifier> = []
     private var idle: [ObjectIdentifier: Idle] = [:]
@@ -84,7 +84,8 @@ final class IdleConnections {
         timer = (task, due)
     }
 
-    /// Closes the connections whose idle timeout has expired, and then the longest idle ones while too many are open.
+    /// Closes the connections whose idle timeout has expired. If too many are still open, it also closes those that
+    /// have been idle longest.
     private func closeExpiredAndSurplus() {
         let now = eventLoop.now
         for entry in idle.values.filter({ $0.closesAt <= now }) { close(entry.channel) }

@@ -3,11 +3,11 @@ internal import MartletEtcdProto
 internal import MartletMemberCore
 internal import NIOHTTP1
 
-// The server and the client side of the lease requests that members forward to the leader for their clients. Format:
+// This file sends and serves the lease requests that followers forward to the leader for their clients. Format:
 // docs/formats/peer.md, "Leases".
 extension PeerEndpoints {
-    /// Serves a forwarded lease request. It checks the HTTP method itself, because etcd's 405 has no `Allow` header on
-    /// these routes.
+    /// Serves a lease request that a follower has forwarded. A wrong HTTP method is refused here and not by the common
+    /// code, because etcd sends no `Allow` header with its 405 for leases.
     func lease(
         _ route: PeerRoute, _ head: HTTPRequestHead, _ body: [UInt8], _ respond: @escaping (PeerResponse) -> Void
     ) {
@@ -39,7 +39,8 @@ extension PeerEndpoints {
 }
 
 extension TransportCore {
-    /// Forwards lease requests to the leader: through its tunnel if it has one, and otherwise on etcd's routes.
+    /// Forwards lease requests to the leader. They travel on the raft streams if the leader accepts that, and otherwise
+    /// as etcd's HTTP requests.
     func forward(_ requests: [ForwardedLeaseRequest]) {
         for request in requests {
             if let leader = peer(request.leader), leader.takesCalls {
@@ -67,8 +68,8 @@ extension TransportCore {
                 {
                     report(.leasesAnswered([(next.number, answer)]))
                 } else {
-                    // Return the client's requests to the member for a retry, because it may know of another leader by
-                    // now.
+                    // Hand this request and the client's waiting ones back to the member for a retry, because the
+                    // leader may have changed.
                     retry([next] + leader.leaseRequests.takeWaiting(of: client))
                 }
                 sendWaiting(of: client, to: leader)
@@ -76,7 +77,8 @@ extension TransportCore {
         }
     }
 
-    /// Reports requests as unanswered, so that the member retries them at its next tick.
+    /// Tells the member that the leader has not answered these lease requests, so that it retries them at its next
+    /// tick.
     func retry(_ requests: [ForwardedLeaseRequest]) { report(.leasesAnswered(requests.map { ($0.number, nil) })) }
 
     func post(
@@ -107,7 +109,7 @@ extension LeaseRequest {
 
     var path: String { kind == .keepAlive ? "/leases" : "/leases/internal" }
 
-    /// The request encoded as the protobuf message that the leader's route expects.
+    /// The protobuf body with which this lease request is posted to the leader.
     var message: [UInt8] {
         var request: [UInt8] = []
         Wire.appendVarintField(1, UInt64(bitPattern: lease.rawValue), to: &request)

@@ -5,9 +5,10 @@ package import Platform
 /// Limits how many lease requests are in flight to one leader over HTTP, where each takes a connection. It is a pure
 /// state machine.
 ///
-/// etcd forwards one renewal of a stream at a time. Without a limit, a client with thousands of leases would open as
-/// many connections, and delay the leader's heartbeats. Each client may always have one request in flight, so that no
-/// client waits for another. It may have more only while the total is below ``PeerLimits/leaseRequests``.
+/// Without a limit, a client with thousands of leases would open thousands of connections, and delay the leader's
+/// heartbeats. etcd forwards one renewal at a time for each keep-alive stream. Here too each client may always have one
+/// request in flight, so that no client waits for another. A client may have more only while the total is below
+/// ``PeerLimits/leaseRequests``.
 package struct LeaseRequestQueue {
     private struct Client {
         var inFlight: Int = 0

@@ -38,11 +38,12 @@ final class MemberClient {
         submit(requests.enumerated().map { index, lease in request(.lease(lease), deadline) { finish(index, $0) } })
     }
 
-    /// How long a forwarded lease request may wait for this member to apply the entries that were committed when it
-    /// arrived.
+    /// How long a forwarded lease request may wait for this member to catch up. The member first has to apply the
+    /// entries that were committed before the request arrived.
     private static let leaseTimeout: Duration = .seconds(1)
 
-    /// Asks the member for its hash at a revision, and cancels the computation if the peer stops waiting.
+    /// Asks the member for the hash of its keys at `revision`, and cancels the computation if the requesting peer stops
+    /// waiting.
     /// - Parameter isAwaited: returns whether the peer still waits. etcd waits only for seconds, and hashing a large
     ///   store takes minutes.
     func hash(
@@ -70,7 +71,8 @@ final class MemberClient {
         let callID = lastCallID + 1
         waitingForCopies[callID] = finish
         submit(.snapshot) { [weak self] result in
-            // This closure sees only errors. `receive(_:)` delivers a copy through `waitingForCopies`.
+            // Only errors arrive here. On success, `receive(_:)` passes the database copy to the callback in
+            // `waitingForCopies`.
             if case .failure(let error) = result {
                 self?.waitingForCopies.removeValue(forKey: callID)?(.failure(error))
             }
@@ -186,8 +188,8 @@ struct HashResponse {
         } catch { return nil }
     }
 
-    /// Returns the response as JSON, with the member's ID in its header. etcd up to 3.5 reads that ID when it raises an
-    /// alarm, although its own responses omit it.
+    /// Returns the hash response as JSON, with the member's ID in its `header` field. etcd up to 3.5 reads that ID when
+    /// it raises an alarm, although its own responses omit the ID.
     func json(of member: MemberID) -> JSON {
         func number(_ name: String, _ value: some BinaryInteger) -> JSON.Member {
             JSON.Member(name, .number(String(value)))

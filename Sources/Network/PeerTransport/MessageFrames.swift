@@ -4,16 +4,16 @@ internal import MartletRaftProto
 package import NIOCore
 package import RaftCore
 
-/// Why a stream cannot be decoded. The connection is closed, and dialled again.
+/// The reason why a raft stream cannot be decoded. Its connection is then closed and dialled again.
 package enum StreamError: Error, Equatable, CustomStringConvertible {
     case frameTooLarge(UInt64)
     case malformed(WireError)
-    /// The append stream has a frame type that no version writes.
+    /// The `MsgApp` stream has a frame type that no version of etcd or Martlet writes.
     case unknownFrame(UInt8)
-    /// An entry of an append frame does not follow the one before.
+    /// The log entries in a frame of the `MsgApp` stream do not have consecutive indexes.
     case entriesNotContiguous(expected: LogIndex, found: LogIndex)
     case indexOutOfRange(LogIndex)
-    /// The append stream carries a message that is not an append.
+    /// The stream for `MsgApp` messages carries a message of another type.
     case unexpectedType(MessageType)
 
     package var description: String {
@@ -34,7 +34,8 @@ extension Message {
     package var isLinkHeartbeat: Bool { type == .heartbeat && from == .none && to == .none }
 }
 
-/// Encodes the general stream: each message is its length, as 8 big-endian bytes, followed by its protobuf form.
+/// Encodes the raft stream for messages other than `MsgApp`. Each message is written as its length in 8 big-endian
+/// bytes, followed by its protobuf encoding.
 package struct MessageFrameEncoder {
     private var scratch: [UInt8] = []
 
@@ -48,12 +49,12 @@ package struct MessageFrameEncoder {
     }
 }
 
-/// Decodes the general stream, which may arrive in pieces of any size. The decoder must not be used again after an
-/// error.
+/// Decodes the raft stream for messages other than `MsgApp`, which may arrive in pieces of any size. The decoder must
+/// not be used again after an error.
 package struct MessageFrameDecoder {
     package init() {}
 
-    /// Reads all complete messages in `buffer`; link heartbeats are dropped.
+    /// Passes all complete messages in `buffer` to `take`. The heartbeats that only keep the stream alive are dropped.
     package mutating func decode(_ buffer: inout ByteBuffer, _ take: (Message) -> Void) throws(StreamError) {
         while let count = buffer.getInteger(at: buffer.readerIndex, as: UInt64.self) {
             guard count <= UInt64(PeerLimits.messageBytes) else { throw .frameTooLarge(count) }

@@ -2,15 +2,15 @@ internal import Base
 internal import NIOCore
 internal import RaftCore
 
-/// The writing side of a stream that a peer has dialled. Used on its event loop only.
+/// Writes raft messages to a stream that a peer has dialled. Used on its event loop only.
 ///
-/// Messages are queued while the socket is full, up to a limit, and dropped with the stream. Invariant: the queue is
-/// empty unless the socket is full.
+/// While the socket is full, messages are queued up to a limit. They are lost if the stream closes. Invariant: the
+/// queue is empty unless the socket is full.
 final class OutgoingStream {
     private static let chunkBytes: Int = 256 << 10
 
     let kind: StreamKind
-    /// Whether the peer that reads this stream accepts ``CallFrame``s.
+    /// Whether the peer accepts forwarded client calls and their answers (``CallFrame``s) on this stream.
     let takesCalls: Bool
     private let channel: any Channel
     private let bodyEncoder: ChunkedBodyEncoder
@@ -19,7 +19,8 @@ final class OutgoingStream {
     private var heartbeat: Scheduled<Void>?
     private var fullSince: NIODeadline?
     private(set) var isOpen = true
-    /// The bytes of frames that were written to the socket. Chunk framing is left out, as in the reader's count.
+    /// The bytes of encoded messages that were written to the socket. HTTP's chunk framing is not counted, just as on
+    /// the receiving side.
     private(set) var sentBytes: UInt64 = 0
 
     private enum Encoder {
@@ -43,8 +44,8 @@ final class OutgoingStream {
         scheduleBeat()
     }
 
-    /// Schedules the next link heartbeat. All streams send theirs at the same instants, so that one wake-up serves them
-    /// all.
+    /// Schedules the next heartbeat that keeps the stream alive. All streams send their heartbeats at the same
+    /// instants, so that the event loop wakes only once for them.
     private func scheduleBeat() {
         let interval: UInt64 = UInt64(PeerLimits.linkHeartbeatInterval.nanoseconds)
         let due: NIODeadline = .uptimeNanoseconds((channel.eventLoop.now.uptimeNanoseconds / interval + 1) * interval)
@@ -130,6 +131,6 @@ final class OutgoingStream {
 }
 
 extension Message {
-    /// The approximate size on the wire.
+    /// The approximate size in bytes of the encoded message.
     fileprivate var sizeEstimate: Int { entries.reduce(64 + context.count) { $0 + 40 + $1.data.count } }
 }

@@ -5,8 +5,8 @@ internal import NIOCore
 internal import Platform
 internal import RaftCore
 
-/// The transport's state for a member of the cluster: its two streams in each direction, its pipeline, and whether it
-/// can be reached. Used on its event loop only.
+/// The transport's state for one other member: two raft streams in each direction, the queue of messages to POST while
+/// no stream is open, and whether the member can be reached. Used on its event loop only.
 final class Peer {
     let id: MemberID
     private let core: TransportCore
@@ -20,7 +20,7 @@ final class Peer {
     /// The URLs that have refused connections since the peer was last reached.
     private var refusedURLs: Set<String> = []
     private var hasReportedEnd = false
-    /// The last logged reason why the peer refuses streams.
+    /// The reason that was last logged for the peer's refusal to open a raft stream.
     private var loggedRefusal: String?
     private var loggedExpectation: String?
     /// The peer's counters. They exclude the bytes sent on streams that are still open, which ``statistics`` adds.
@@ -29,20 +29,22 @@ final class Peer {
         _read { yield record.value }
         _modify { yield &record.value }
     }
-    /// The unsent messages of the member's current iteration: appends, and all others.
+    /// The raft messages that wait for the next ``flush()``. `appends` is for the `MsgApp` stream, and `others` has the
+    /// rest.
     private var appends: [Message] = []
     private var others: [Message] = []
     /// Snapshots that are being sent to this peer.
     var snapshots: [SnapshotSender] = []
     var leaseRequests: LeaseRequestQueue = LeaseRequestQueue()
     let tunnel: CallTunnel
-    /// The HTTP connections for forwarded calls that the tunnel does not carry.
+    /// The HTTP connections for client calls that are forwarded to this peer, but not over the raft streams.
     private(set) lazy var connections: ConnectionPool = ConnectionPool(
         core, urls: { [weak self] in self?.urls.urls ?? [] },
         stream: { [weak self] in self?.readers.lazy.compactMap(\.target).first })
 
-    /// Whether forwarded calls go through the tunnel. Until the peer has dialled its streams, the tunnel has to use
-    /// POSTs, which are slower than an open connection of the pool, so such a connection is preferred.
+    /// Whether client calls are forwarded to this peer inside raft messages, and not as HTTP requests of their own.
+    /// Until the peer has dialled its streams, raft messages go as slow POSTs. An open connection in `connections` is
+    /// preferred during that time.
     var takesCalls: Bool {
         appendStream?.takesCalls ?? messageStream?.takesCalls
             ?? (!connections.hasConnection && readers.contains(where: \.takesCalls))
@@ -124,7 +126,7 @@ final class Peer {
         return stream.close()
     }
 
-    /// Adds the bytes of a closing stream to the peer's counters, unless the stream has been counted before.
+    /// Adds the bytes that a closing stream has sent to the peer's counters, unless they have been added before.
     private func retire(_ stream: OutgoingStream) {
         guard stream === appendStream || stream === messageStream else { return }
         metrics.sentBytes += stream.sentBytes
@@ -156,21 +158,21 @@ final class Peer {
 
     var hasQueued: Bool { !appends.isEmpty || !others.isEmpty }
 
-    /// Adds a message to the batch of the member's current iteration.
+    /// Queues a raft message for the next ``flush()``.
     func queue(_ message: Message) {
         if message.type == .append {
             appends.append(message)
         } else {
             others.append(message)
-            // Also post `MsgTimeoutNow` on a standby connection: a partitioned leader sends it when it steps down, and
-            // its streams are stuck. Receiving it twice is harmless.
+            // Also post `MsgTimeoutNow` on an idle spare connection. A partitioned leader sends that message when it
+            // steps down, and its streams are stuck then. Receiving the message twice is harmless.
             if message.type == .timeoutNow { standbyConnections.post(message) }
         }
     }
 
     func queue(amongAppends message: Message) { appends.append(message) }
 
-    /// Sends the batch: one write for each stream.
+    /// Sends the queued raft messages, with one write for each stream.
     func flush() {
         var isComplete = true
         if !appends.isEmpty {
@@ -196,7 +198,7 @@ final class Peer {
 
     // MARK: Activity
 
-    /// Whether a stream from or to the peer is open. A failed dial does not end the others.
+    /// Whether any raft stream from or to the peer is open. Streams can stay open while a new dial fails.
     var hasStream: Bool { appendStream != nil || messageStream != nil || readers.contains(where: \.isAttached) }
 
     func succeeded() {
@@ -215,8 +217,8 @@ final class Peer {
     }
 
     /// Records that one of the peer's URLs has refused a connection. The peer is reported as stopped only when all its
-    /// URLs refuse and no stream is open, because a proxy in front of it may refuse new connections while the old ones
-    /// work.
+    /// URLs refuse and no stream is open. A refusal alone is no proof: a proxy may refuse new connections while old
+    /// ones still work.
     func refused(at url: String) {
         refusedURLs.insert(url)
         guard !hasReportedEnd, urls.urls.allSatisfy(refusedURLs.contains), !hasStream else { return }
@@ -224,10 +226,10 @@ final class Peer {
         core.report(.ended(id))
     }
 
-    /// Logs a refusal of streams that will last until the configuration changes. Each reason is logged once, and not at
-    /// every dial.
+    /// Logs that a raft stream was refused for a reason that will last until the configuration changes. Each reason is
+    /// logged once, and not at every dial.
     func refused(because failure: PeerFailure) {
-        // Log the peer's response text unchanged, because entrypoint scripts wait for that text in the log.
+        // Log the peer's response text unchanged, because container entrypoint scripts wait for that text in the log.
         let reason = if case .status(_, let text) = failure { text } else { "\(failure)" }
         guard loggedRefusal != reason else { return }
         loggedRefusal = reason
@@ -240,7 +242,7 @@ final class Peer {
     }
 
     /// Logs that the peer expects another member ID at this member's URL, which means that the member was replaced.
-    /// Entrypoint scripts wait for this log line.
+    /// Container entrypoint scripts wait for this log line.
     func expectsAnotherMember(_ expected: String) {
         guard exchange(&loggedExpectation, with: expected) != expected else { return }
         core.logger.warning(
@@ -273,8 +275,8 @@ enum PeerActivity: Equatable {
     case inactive
 }
 
-/// A sender that is not a member yet, or that this member does not know as one. It has no streams, so each message to
-/// it is sent as a POST.
+/// A node that sends raft messages to this member, but is not in this member's view of the cluster yet. It has no raft
+/// streams, so each message to it is sent as a POST.
 final class Remote {
     let pipeline: PostPipeline
     let record: PeerMetrics

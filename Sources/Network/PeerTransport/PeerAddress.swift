@@ -14,7 +14,7 @@ package enum PeerAddress: Equatable, Sendable {
     package init?(url: String) {
         guard let url = try? ServerURL(url) else { return nil }
         switch url.scheme {
-        // etcd listens without TLS for both schemes, even `unixs`.
+        // etcd's peers listen on Unix sockets without TLS, even for the scheme `unixs`.
         case "unix", "unixs": self = .unix(path: url.host)
         case "http": self = .tcp(host: url.host, port: url.port)
         case "https": self = .tls(host: url.host, port: url.port)

@@ -31,7 +31,7 @@ struct PeerConnector: Sendable {
     let tls: ClientTLS?
     /// The local address of TCP connections, or nil to let the system choose.
     let source: SocketAddress?
-    /// An address to dial in place of the URL's host, which saves the lookup. It is not used with a forward proxy.
+    /// An address to dial in place of the URL's host, which saves the DNS lookup. It is not used with a forward proxy.
     var knownAddress: SocketAddress?
 
     /// - Parameters:
@@ -147,7 +147,7 @@ private final class ResponseHandler: ChannelInboundHandler {
     }
 }
 
-/// Why an exchange with a peer has failed, besides what the sockets report.
+/// The reasons why a request or a stream to a peer can fail, other than socket errors.
 enum PeerFailure: Error, CustomStringConvertible {
     case silent
     case noAddress(String)
@@ -161,7 +161,8 @@ enum PeerFailure: Error, CustomStringConvertible {
     /// The stream comes from a peer whose version is older than this member supports.
     case oldVersion(String)
 
-    /// Whether a retry is useless until the configuration changes: the two members do not belong together.
+    /// Whether the peer's cluster or version rules out a connection, so that a retry is useless until the configuration
+    /// changes.
     var isLasting: Bool {
         switch self {
         case .otherCluster, .oldVersion: true

@@ -54,7 +54,8 @@ struct PeerResponse {
     mutating func addClusterID(_ clusterID: ClusterID) { headers.append((PeerHeader.clusterID, clusterID.description)) }
 }
 
-/// Serves the requests of peers other than raft's messages. Used on its event loop only.
+/// Serves the HTTP requests from peers that carry no raft messages, such as `/members` and `/version`. Used on its
+/// event loop only.
 final class PeerEndpoints {
     private unowned let core: TransportCore
     let memberClient: MemberClient
@@ -185,7 +186,8 @@ final class PeerEndpoints {
         }
     }
 
-    /// The revision in a request for a hash, 0 if there is none; nil when the request is malformed.
+    /// Returns the revision in the JSON body of a `/members/hashkv` request, or 0 if it has none. Returns nil if the
+    /// body is malformed.
     private static func revision(in body: [UInt8]) -> Int64? {
         guard let json = try? JSON.parse(body) else { return nil }
         switch json {
@@ -231,7 +233,7 @@ final class PeerEndpoints {
     }
 }
 
-/// Converts the leader's response to a forwarded promotion into the error for the client, if any.
+/// Converts the leader's response to a forwarded learner promotion into the error for the client, if any.
 enum PromotionResponse {
     static func error(status: Int, body: [UInt8]) -> EtcdError? {
         let text = String(decoding: body, as: UTF8.self)

@@ -1,7 +1,7 @@
 package import Base
 package import MartletMembership
 
-/// The properties that a member sends its peers with every request.
+/// The IDs, URLs and versions with which a member identifies itself in its requests to peers.
 package struct PeerIdentity: Sendable, Equatable {
     package var localID: MemberID
     package var clusterID: ClusterID
@@ -25,8 +25,8 @@ package struct PeerIdentity: Sendable, Equatable {
 
 // The versions that peers send in headers. Peers compare only the major and minor numbers.
 extension SemanticVersion {
-    /// Parses a version such as `3.5.1`, with an optional suffix such as `-rc.0` or `+git`. Returns nil for other text.
-    /// Unlike in other places, all three numbers are required.
+    /// Parses a version such as `3.5.1`, with an optional suffix such as `-rc.0` or `+git`. All three numbers are
+    /// required. Returns nil for other text.
     package init?(ofPeer text: some StringProtocol) {
         let parts = text.prefix { $0 != "-" && $0 != "+" }.split(separator: ".", omittingEmptySubsequences: false)
         guard parts.count == 3, let major = Int(parts[0]), let minor = Int(parts[1]), let patch = Int(parts[2]),
@@ -50,15 +50,18 @@ enum PeerHeader {
     static let clusterID = "X-Etcd-Cluster-ID"
     static let to = "X-Raft-To"
     static let peerURLs = "X-PeerURLs"
-    /// Martlet's own header for the apply checksums; see `ChecksumHeader`.
+    /// Martlet's own header for the checksums by which members compare the effects of their applied entries; see
+    /// `ChecksumHeader`.
     static let checksums = "X-Martlet-Effects"
-    /// Martlet's own header that sends a member's revision, applied index and quarantine state with its hash.
+    /// Martlet's own header on a `/members/hashkv` response. It has the member's revision, its applied index, and
+    /// whether it is quarantined because its data differs.
     static let state = "X-Martlet-State"
-    /// Martlet's own header by which each end of a stream announces that it accepts ``CallFrame``s.
+    /// Martlet's own header by which each end of a raft stream announces that the stream may carry forwarded client
+    /// calls (``CallFrame``s).
     static let calls: String = "X-Martlet-Calls"
 }
 
-/// Why a peer's request is not served, with etcd's status and text.
+/// The reason why a peer's request is refused. Each case has the HTTP status and text that etcd would send.
 enum PeerRefusal: Error, Equatable {
     case methodNotAllowed(allow: String)
     case notFound

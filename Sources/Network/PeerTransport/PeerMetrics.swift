@@ -1,8 +1,8 @@
 internal import Base
 internal import MartletMemberCore
 
-/// Traffic counters of one peer, or of a sender that is not a peer yet. Shared by everything that counts for it, and
-/// kept when the sender becomes a peer. Used on the transport's event loop only.
+/// The traffic counters of one peer, or of a node that is not a known member yet. All connections of that node share
+/// one instance, which is kept when the node becomes a peer. Used on the transport's event loop only.
 final class PeerMetrics {
     var value: NetworkStatistics.Peer
 

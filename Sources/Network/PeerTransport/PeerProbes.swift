@@ -7,25 +7,26 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import Platform
 
-/// Probes every peer at regular intervals, to learn whether it responds, how far its clock is off, and, for a Martlet
-/// member, its apply checksums. Used on its event loop only.
+/// Probes every peer at regular intervals, to learn whether it responds and how far its clock is off. A Martlet peer
+/// also returns checksums of what its applied entries did, which reveal diverging data. Used on its event loop only.
 final class PeerProbes {
     private let core: TransportCore
     private var timer: RepeatedTask?
-    /// The round-robin index of the standby connection that the next probes use.
+    /// Which of each peer's spare connections (``StandbyConnections``) carries the next probe. They take turns.
     private var connectionIndex = 0
-    /// The checksums of each peer that were last reported to the member.
+    /// The checksums of each peer's applied entries, as last passed on to this member.
     private var reportedChecksums: [MemberID: PeerChecksums] = [:]
-    /// Whether each peer was last reported as a Martlet.
+    /// Whether each peer runs Martlet and not etcd, as last passed on to this member.
     private(set) var reportedAsMartlet: [MemberID: Bool] = [:]
-    /// When each peer was last probed at its request.
+    /// When each peer was last probed because it had asked for a probe.
     private var requestedProbes: [MemberID: Instant] = [:]
 
     init(_ core: TransportCore) { self.core = core }
 
     func start() {
         let bound = NIOLoopBound(self, eventLoop: core.eventLoop)
-        // Probes use the peer's standby connections one after the other.
+        // Each peer has several spare connections, which carry the probes in turn. Each of them gets one probe per
+        // interval.
         let pause = TimeAmount.nanoseconds(PeerLimits.probingInterval.nanoseconds / Int64(StandbyConnections.count))
         timer = core.eventLoop.scheduleRepeatedTask(initialDelay: pause, delay: pause) { _ in
             bound.value.probeAll(headers: [:])
@@ -35,12 +36,12 @@ final class PeerProbes {
 
     func stop() { timer?.cancel() }
 
-    /// Asks every peer to probe this member now, so that the peers read its ``ChecksumHeader`` before their next
-    /// regular probe.
+    /// Asks every peer to probe this member now. The peers then learn this member's checksums and quarantine state
+    /// (``ChecksumHeader``) without waiting for their next regular probe.
     func requestProbes() { probeAll(headers: [PeerHeader.from: core.identity.localID.description]) }
 
-    /// Probes a peer that has requested it. Anyone can send such a request, so there is a limit for each peer
-    /// (``PeerLimits/requestedProbeInterval``).
+    /// Probes a peer that has asked for a probe. Anyone can send such a request, so each peer is probed at most once
+    /// per ``PeerLimits/requestedProbeInterval``.
     func probeRequested(by id: MemberID) {
         guard let peer = core.peer(id) else { return }
         let now = core.now()
@@ -49,8 +50,8 @@ final class PeerProbes {
         probe(peer, headers: [:])
     }
 
-    /// Finds out whether a peer is Martlet or etcd and reports it to the member, unless a probe already has. It uses a
-    /// connection of its own, so that the standby connections stay free.
+    /// Finds out whether a peer runs Martlet or etcd, and tells this member, unless a regular probe already has. The
+    /// request uses a new connection, so that the spare connections stay free for urgent messages.
     func identify(_ id: MemberID, then finish: @escaping () -> Void) {
         guard reportedAsMartlet[id] == nil, let url = core.peer(id)?.urls.current else { return finish() }
         SinglePeerRequest.send(
@@ -112,9 +113,10 @@ final class PeerProbes {
         }
     }
 
-    /// Reports the apply checksums of a peer to the member, when they are new.
+    /// Passes the checksums of a peer's applied entries from its probe response to this member, if they have changed.
     private func reportChecksums(in response: ReceivedResponse, of id: MemberID) {
-        // Another member, or one of another cluster, may listen at the address.
+        // Check the IDs in the header, because another member, or one of another cluster, may listen at the peer's
+        // address.
         guard let header = response.headers.first(name: PeerHeader.checksums).flatMap({ ChecksumHeader($0) }),
             header.member == id, header.cluster == core.identity.clusterID,
             header.checksums != reportedChecksums[id] ?? PeerChecksums()

@@ -2,8 +2,8 @@ internal import Base
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Collects the other members' reports for the console. However many callers ask, only one round of requests runs at a
-/// time, and at most two run in a second. Used on its event loop only.
+/// Asks the other members for their state, which the web console shows. However many callers ask, only one round of
+/// requests runs at a time, and at most two run in a second. Used on its event loop only.
 final class PeerReportCollector {
     private static let timeout: TimeAmount = .seconds(1)
     private static let validity: TimeAmount = .milliseconds(500)
@@ -13,7 +13,7 @@ final class PeerReportCollector {
     private var connections: [MemberID: PersistentConnection] = [:]
     private var reports: [MemberID: JSON] = [:]
     private var validUntil: NIODeadline = .distantPast
-    /// The number of members that have not answered in this round.
+    /// The number of members that have not answered the current round of requests.
     private var remaining: Int = 0
     private var waiting: [([MemberID: JSON]) -> Void] = []
 
@@ -47,7 +47,7 @@ final class PeerReportCollector {
         connection.send(request, to: url) { [weak self] result in
             guard let self else { return }
             let response: ReceivedResponse? = try? result.get()
-            // etcd has no route for reports, so ask it for its version instead.
+            // An etcd member does not have Martlet's endpoint for its state, so ask it for its version instead.
             if response?.status == 404, path != "/version" {
                 return self.request("/version", from: id, at: url, over: connection)
             }

@@ -1,10 +1,10 @@
 internal import Base
 
-/// The two kinds of stream between members.
+/// The two kinds of long-lived HTTP response in which one member streams raft messages to another.
 package enum StreamKind: String, Sendable, CaseIterable {
-    /// The stream for appends, which uses a compact encoding.
+    /// The stream for `MsgApp` messages, which uses a compact encoding.
     case append = "msgapp"
-    /// The general stream, for all messages other than appends.
+    /// The stream for all raft messages other than `MsgApp`.
     case message = "message"
 }
 
@@ -22,11 +22,11 @@ enum PeerRoute: Equatable {
     case downgradeEnabled
     case leases
     case leasesInternal
-    /// Martlet's own route that asks the member to compare its data with the other members'.
+    /// Martlet's own endpoint that asks this member to compare its data with that of the other members.
     case divergence
     /// Martlet's own route that returns a copy of the member's database.
     case database
-    /// Martlet's own route that returns the member's state, for another member's console.
+    /// Martlet's own endpoint that returns this member's state, for the web console of another member.
     case report
 
     private static let streamPrefix = "/raft/stream/"
@@ -61,7 +61,8 @@ enum PeerRoute: Equatable {
     }
 
     private static func stream(_ rest: Substring) throws(PeerRefusal) -> PeerRoute {
-        // As in etcd: the last part of the path is the ID, everything before it the kind.
+        // As in etcd, the last component of the path is the sender's ID, and everything before it is the kind of
+        // stream.
         guard let slash = rest.lastIndex(of: "/"), let kind = StreamKind(rawValue: String(rest[..<slash])) else {
             throw .invalidPath
         }
@@ -69,7 +70,7 @@ enum PeerRoute: Equatable {
         return .stream(kind, from: MemberID(id))
     }
 
-    /// The only method that the endpoint takes; nil for any.
+    /// The only HTTP method that the endpoint accepts, or nil if it accepts any.
     var method: String? {
         switch self {
         case .pipeline, .snapshot, .promote, .divergence: "POST"

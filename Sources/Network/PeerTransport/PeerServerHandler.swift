@@ -9,8 +9,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
 
-/// Serves one connection of a peer: one request after the other, until one of them becomes a stream. Used on its event
-/// loop only.
+/// Serves one HTTP/1.1 connection from a peer, one request at a time. A request for a raft stream takes the connection
+/// over for good. Used on its event loop only.
 final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundOut = HTTPServerResponsePart
@@ -24,18 +24,18 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     private var keepsAlive = true
     /// The number of requests that have begun on this connection.
     private var requests: UInt64 = 0
-    /// True while the peer waits for this member's response, such as a hash or the check of a snapshot. The read
-    /// timeout does not close the connection then.
+    /// True while this member is working on a response that may take long, such as a hash or the check of a snapshot.
+    /// The read timeout does not close the connection then.
     private var isAwaited: Bool = false
 
     private enum State {
         case idle
-        /// The response has been sent; the rest of the request is dropped.
+        /// The request has been refused and answered, so the rest of it is dropped.
         case refused
         case post(PeerIntroduction, ByteBuffer)
         case snapshot(SnapshotReceiver)
         case request(PeerRoute, HTTPRequestHead, [UInt8])
-        /// A member has requested the database, which is not being sent yet.
+        /// A member has requested the database, and the transfer has not begun yet.
         case awaitingDatabase(MemberID)
         case database(DatabaseResponse)
         case stream(OutgoingStream, Peer)
@@ -83,16 +83,15 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
-        // Ignore the read timeout on a stream: its reader sends nothing, and `OutgoingStream` detects a reader that has
-        // stopped.
+        // Ignore the read timeout on a raft stream, because the peer only reads there. `OutgoingStream` detects a peer
+        // that has stopped reading.
         if event is IdleStateHandler.IdleStateEvent, case .stream = state { return }
         if event is IdleStateHandler.IdleStateEvent, case .database(let response) = state, response.hasProgressed() {
             return
         }
         if event is IdleStateHandler.IdleStateEvent, !isAwaited { context.close(promise: nil) }
         if event as? ChannelEvent == .inputClosed { isAwaited = false }
-        // A peer that has closed its sending side does not read a stream any longer, but still waits for other
-        // responses.
+        // A half-close by the peer ends a raft stream. After other requests, the peer still waits for the response.
         if event as? ChannelEvent == .inputClosed, case .stream = state { context.close(promise: nil) }
     }
 
@@ -300,7 +299,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         let request = requests
         context.writeAndFlush(wrapOutboundOut(.end(nil))).assumeIsolated().whenComplete { [weak self] _ in
             if closes { return channel.close(promise: nil) }
-            // The next request may have begun meanwhile.
+            // The connection is idle now, unless the next request has begun while this response was being written.
             if let self, requests == request { core.idleConnections.answered(channel) }
         }
     }

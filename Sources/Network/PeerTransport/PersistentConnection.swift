@@ -27,7 +27,7 @@ struct ReceivedResponse: Sendable {
 /// A connection to a peer that is kept between requests. It carries one request at a time. Used on its event loop only.
 final class PersistentConnection {
     private let connector: PeerConnector
-    /// The current connection, or nil if none is open or being established.
+    /// The TCP connection that is open or being dialled, or nil if there is none.
     private var connection: SingleConnection?
     private var exchange: Exchange?
     private var deadline: Scheduled<Void>?
@@ -166,7 +166,8 @@ final class PersistentConnection {
     }
 }
 
-/// One of the successive connections of a `PersistentConnection`; data from a former one is ignored.
+/// One TCP connection of a `PersistentConnection`, which may reconnect many times. Data is ignored once a newer
+/// connection has replaced this one.
 private final class SingleConnection: ResponseReceiver {
     let address: PeerAddress
     private weak var owner: PersistentConnection?

@@ -12,7 +12,7 @@ final class PostPipeline {
     private let peer: MemberID
     private let connection: PersistentConnection
     var urls: PeerURLs
-    /// The messages to send. The first is the one in flight.
+    /// The raft messages to send. The first one is in flight.
     private var queue: [Message] = []
     private var isStopped = false
     /// Called with the outcome of each post, to update the peer's activity and metrics.

@@ -23,7 +23,7 @@ package final class RaftTransport: PeerNetwork {
     package struct Settings: Sendable {
         package var disk: any Disk
         package var clock: any Clock
-        /// Where databases that a leader sends are stored: the directory of raft's snapshots.
+        /// The directory of raft's snapshots, which also stores the databases that a leader sends.
         package var snapshotDirectory: String
         /// Checks each database that a leader sends, before it is kept.
         package var checkDatabase: DatabaseCheck
@@ -44,8 +44,8 @@ package final class RaftTransport: PeerNetwork {
         package var source: SocketAddress?
         /// Whether members without a verified certificate may fetch the database.
         package var servesDatabaseInsecurely: Bool
-        /// How long the receiver of a snapshot may accept no data before the transfer fails. After the last byte, it
-        /// gets this time again for each GiB to respond.
+        /// How long the receiver of a snapshot may accept no data before the transfer fails. After the last byte, the
+        /// receiver has this long to respond, plus as long again for each GiB.
         package var snapshotIdleTimeout: Duration = .seconds(60)
         /// Whether other processes may listen on the same ports.
         package var reusesPorts: Bool = false
@@ -95,8 +95,8 @@ package final class RaftTransport: PeerNetwork {
         case .first: wake()
         case .behindOthers: break
         case .refused:
-            // The mailbox is full, so the event loop has been blocked for a long time. Drop the messages, which raft
-            // tolerates, but queue the other work, which is never retried.
+            // The queue is full, so the event loop has been blocked for a long time. Drop the raft messages, which raft
+            // tolerates. Queue the rest of `work` anyway, because it is never retried.
             work.messages = []
             if !work.isEmpty, self.work.post(contentsOf: CollectionOfOne(work)) { wake() }
         }
@@ -104,7 +104,7 @@ package final class RaftTransport: PeerNetwork {
 
     private func wake() {
         eventLoop.execute { [work, core] in
-            // Work submitted before the start is queued until the core takes it.
+            // Before `start` there is no `TransportCore` yet, and the work stays in the queue.
             if let core = core.value { Self.performQueued(work, core) }
         }
     }
@@ -160,8 +160,8 @@ package final class RaftTransport: PeerNetwork {
     /// Shares the peer port with another server, which from now on gets the connections that do not speak HTTP/1.
     ///
     /// etcd up to 3.5 answers gRPC on its peer ports, too.
-    /// - Parameter divide: completes the pipeline of a connection: by its own handlers, or by the closure for HTTP/1.
-    ///   Called on the transport's event loop.
+    /// - Parameter divide: sets up each new connection. It installs the other server's handlers, or for HTTP/1 calls
+    ///   the closure that it is given. Called on the transport's event loop.
     package func share(_ divide: @escaping ConnectionRouter) { router.withLock { $0 = divide } }
 
     private func bind(_ address: PeerAddress) async throws -> any Channel {
@@ -235,14 +235,14 @@ package final class RaftTransport: PeerNetwork {
         }
     }
 
-    /// Announces that the member is about to stop. From then on, messages that it does not accept are dropped without a
-    /// warning.
+    /// Tells the transport that the member is about to stop. From then on, no warning is logged when the member refuses
+    /// incoming messages.
     package func memberStops() {
         let boxed = core
         eventLoop.execute { boxed.value?.memberStops = true }
     }
 
-    /// Closes all connections; what the member still sends is dropped.
+    /// Closes all connections. Messages that the member sends afterwards are dropped.
     package func stop() async {
         let channels = listeners.withLock { listeners in
             defer { listeners = [] }
@@ -252,12 +252,13 @@ package final class RaftTransport: PeerNetwork {
         for channel in channels { try? await channel.close() }
         let boxed = core
         try? await eventLoop.submit { boxed.value?.stop() }.get()
-        // Break a reference cycle: the router refers to the server for clients, which refers to this transport.
+        // Break a reference cycle: the `router` closure retains the client API server, which retains this transport.
         router.withLock { $0 = nil }
     }
 }
 
-/// Installs the handlers of a connection once its first bytes show the protocol; for HTTP/1 it calls the closure.
+/// A function that detects a new connection's protocol from its first bytes, and installs the handlers for it. For
+/// HTTP/1 it calls `http1`, which installs the peer transport's handlers.
 package typealias ConnectionRouter =
     @Sendable (_ channel: any Channel, _ http1: @escaping @Sendable (any Channel) throws -> Void) throws -> Void
 

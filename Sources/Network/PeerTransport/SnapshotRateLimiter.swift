@@ -1,17 +1,16 @@
 package import Platform
 
-/// Limits the total rate of the database snapshots that a member sends. Each piece reserves the next free time slot.
-/// The type holds only the state; the caller reads the clock.
+/// Limits the total rate of the database snapshots that a member sends. A database is sent in pieces, and each piece
+/// reserves the next free span of time. The caller reads the clock.
 package struct SnapshotRateLimiter: Sendable {
     /// The rate limit; 0 means no limit.
     package let bytesPerSecond: UInt64
-    /// The end of the time that has been reserved so far, which is when the next piece may be sent.
+    /// The earliest time at which the next piece of a database may be sent.
     private var free = Instant(nanoseconds: 0)
 
-    /// The smallest size of a piece of a database.
+    /// The minimum size in bytes of the pieces in which a database is sent.
     private static let shortestPiece = 16 << 10
-    /// The number of pieces into which one second's bytes are split, so that a limited snapshot flows evenly and not in
-    /// bursts.
+    /// The number of pieces that are sent per second, so that a rate-limited snapshot flows evenly and not in bursts.
     private static let piecesPerSecond: UInt64 = 10
 
     package init(bytesPerSecond: UInt64) { self.bytesPerSecond = bytesPerSecond }
@@ -23,8 +22,7 @@ package struct SnapshotRateLimiter: Sendable {
         return min(max(piece, Self.shortestPiece), PeerLimits.snapshotChunkBytes)
     }
 
-    /// Reserves time for `count` bytes.
-    /// - Returns: how long to wait before they are sent.
+    /// Counts `count` bytes against the rate limit, and returns how long to wait before sending them.
     package mutating func wait(for count: Int, at now: Instant) -> Duration {
         guard bytesPerSecond > 0 else { return .zero }
         // Start no earlier than now, so that idle time does not build up into a burst.

@@ -7,8 +7,8 @@ internal import NIOPosix
 internal import Platform
 internal import RaftCore
 
-/// Receives the body of a posted snapshot: the envelope into memory, the database onto the disk. Used on its event loop
-/// only.
+/// Receives the body of a snapshot POST: first the `MsgSnap` into memory, then the database onto the disk. Used on its
+/// event loop only.
 final class SnapshotReceiver {
     private enum Stage {
         case envelope
@@ -24,7 +24,7 @@ final class SnapshotReceiver {
     private var writer: DatabaseWriteBehind?
     private let pause: (Bool) -> Void
     private let start: Instant
-    /// The sender's metrics, which count this snapshot as in progress. It is nil until the envelope has been read, and
+    /// The sender's metrics, which count this snapshot as in progress. It is nil until the `MsgSnap` has been read, and
     /// again after the transfer has ended.
     private var record: PeerMetrics?
 
@@ -130,8 +130,8 @@ final class SnapshotReceiver {
     /// Fails the transfer because the connection broke before the end of the body.
     func abort() { fail(.failed("failed to save KV snapshot (unexpected EOF)")) }
 
-    /// Finishes the transfer at the end of the request's body. The closure gets the message once the database is
-    /// durable, or else the refusal.
+    /// Finishes the snapshot transfer, once the whole request has arrived. `body` gets the `MsgSnap` when the database
+    /// is durable, or else the reason why the snapshot is refused.
     func end(_ body: @escaping (Result<Message, PeerRefusal>) -> Void) {
         if case .envelope = stage { fail(Self.notDecoded(buffer.readableBytes == 0 ? "EOF" : "unexpected EOF")) }
         switch stage {

@@ -9,8 +9,8 @@ internal import NIOHTTP1
 internal import NIOPosix
 internal import RaftCore
 
-/// Sends one snapshot to a peer: the message, then the database as it is read from the file. Used on its event loop
-/// only.
+/// Sends one snapshot to a peer: first the `MsgSnap`, then the database as it is read from the file. Used on its event
+/// loop only.
 final class SnapshotSender: ResponseReceiver, DatabaseWriter {
     private let snapshot: OutgoingSnapshot
     private weak var peer: Peer?
@@ -86,8 +86,8 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         expire(in: core.snapshotIdleTimeout)
     }
 
-    /// Restarts the transfer's timeout. Without one, a receiver that hangs would pin the raft log and the backend's
-    /// pages forever.
+    /// Restarts the timeout of the snapshot transfer. Without a timeout, a receiver that hangs would pin the raft log
+    /// and the backend's pages forever.
     private func expire(in timeout: TimeAmount) {
         guard finish != nil else { return }
         deadline?.cancel()
@@ -95,11 +95,11 @@ final class SnapshotSender: ResponseReceiver, DatabaseWriter {
         deadline = core.eventLoop.scheduleTask(in: timeout) { bound.value.end(PeerFailure.timeout) }
     }
 
-    /// Extends the timeout, because the socket has accepted a piece.
+    /// Restarts the transfer's timeout, because the socket has accepted another piece of the database.
     private func progressed() {
         guard status == nil else { return }
-        // After the last byte, allow time for each GiB: the receiver syncs and checks the whole database before it
-        // responds.
+        // After the last byte, extend the timeout for each GiB of the database, because the receiver syncs and checks
+        // all of it before it responds.
         expire(in: core.snapshotIdleTimeout * (hasWrittenAll ? 1 + size >> 30 : 1))
     }
 

@@ -1,7 +1,8 @@
 package import Base
 package import Platform
 
-/// Checks the database of a snapshot at an index, and throws if it cannot be installed. Blocks.
+/// A function that checks the database file of a received snapshot with log index `index`, and throws if it cannot be
+/// installed. It blocks on the disk.
 package typealias DatabaseCheck = @Sendable (_ path: String, _ index: LogIndex) throws -> Void
 
 /// Stores the databases that leaders send until the member installs them. The files are kept next to the raft
@@ -12,7 +13,7 @@ package struct SnapshotStorage: Sendable {
     let directory: String
     let check: DatabaseCheck
 
-    /// - Parameter check: validates a database before it is renamed to the name that the member looks for.
+    /// - Parameter check: validates a received database before it gets its final name, `INDEX.snap.db`.
     package init(disk: any Disk, clock: any Clock, directory: String, check: @escaping DatabaseCheck) {
         self.disk = disk
         self.clock = clock
@@ -20,7 +21,7 @@ package struct SnapshotStorage: Sendable {
         self.check = check
     }
 
-    /// Opens a new file for a database that is coming in. Files with such names are removed when a member starts.
+    /// Creates a temporary file for an incoming database. A member removes leftover files of this kind when it starts.
     func create(_ number: Int) throws(DiskError) -> any DiskFile {
         try disk.open("\(directory)/tmp\(number)", .truncate)
     }
@@ -32,7 +33,8 @@ package struct SnapshotStorage: Sendable {
         return clock.now() - start
     }
 
-    /// Checks a synced database and, if it is valid, durably renames it to the name that the member looks for.
+    /// Checks a synced database file and, if it is valid, durably renames it to `INDEX.snap.db`, where the member looks
+    /// for it.
     func finish(_ file: any DiskFile, index: UInt64) throws {
         try file.close()
         try check(file.path, LogIndex(index))
@@ -40,7 +42,7 @@ package struct SnapshotStorage: Sendable {
         try disk.syncDirectory(directory)
     }
 
-    /// Keeps a synced database under its present name.
+    /// Closes a synced database file, and leaves it under its temporary name.
     package func keep(_ file: any DiskFile) throws(DiskError) { try file.close() }
 
     func discard(_ file: any DiskFile) {

@@ -2,11 +2,11 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
 
-/// Keeps open, mostly idle connections to a peer, for urgent messages while its streams are stuck. When TCP
-/// acknowledgements are missing, the kernel holds back data on a connection that has recently sent something, but not
-/// the first bytes on an idle connection. Used on its event loop only.
+/// Keeps spare connections to a peer open, for urgent messages while the raft streams are stuck. When TCP
+/// acknowledgements are missing, the kernel holds back data on a recently used connection, but not the first bytes on
+/// an idle one. Used on its event loop only.
 ///
-/// The probes use the connections in turn, which keeps them open.
+/// The health probes to the peer use these connections in turn, which keeps them open.
 final class StandbyConnections {
     static let count = 2
 
@@ -32,14 +32,14 @@ final class StandbyConnections {
         standbys = (0..<Self.count).map { _ in Standby(PersistentConnection(core.connector), urls: urls) }
     }
 
-    /// Opens the closed connections. Call this when the peer has become reachable, so that they need not wait for the
-    /// next probe.
+    /// Dials the spare connections that are closed. Call this when the peer has become reachable, so that they are
+    /// ready before the next health probe would open them.
     func open() {
         for standby in standbys { standby.connection.open(to: standby.url) }
     }
 
-    /// Sends a probe over one of the connections, preferring a closed one. The last free connection is kept for urgent
-    /// messages: if all others await responses, it is only opened and no request is sent.
+    /// Sends a health probe over one of the spare connections, preferring one that has to be reopened. If only one
+    /// connection is free, it is opened if necessary but no probe is sent, so that it stays free for urgent messages.
     /// - Parameter index: the round-robin index of the connection to use if all are open.
     func send(
         _ request: PeerRequest, roundRobinIndex index: Int,
@@ -60,8 +60,8 @@ final class StandbyConnections {
         }
     }
 
-    /// Posts a message at once, if a connection is ready. The message is also sent over a stream, so the outcome is
-    /// ignored.
+    /// Posts an urgent raft message at once, if a spare connection is ready. The outcome is ignored, because the
+    /// message is also sent over a raft stream.
     func post(_ message: Message) {
         guard let standby = standbys.first(where: \.isReady) else { return }
         standby.connection.send(core.request(posting: message), to: standby.url) { _ in }

@@ -1,22 +1,22 @@
 package import NIOCore
 package import RaftCore
 
-/// Decodes a stream from the pieces in which it arrives. Only a frame that spans several pieces is copied; the others
-/// are decoded in place. The decoder must not be used again after an error.
+/// Decodes a raft stream from the buffers in which it arrives. A frame is decoded in place, unless it spans several
+/// buffers and has to be copied. The decoder must not be used again after an error.
 package struct StreamDecoder {
     /// The buffer for an incomplete frame grows to at most this multiple of the bytes received, because the length that
     /// the frame announces is not trusted.
     private static let growth: Int = 32
 
-    /// The decoder for an append stream, or nil if this is the general stream.
+    /// The decoder for the stream of `MsgApp` messages, or nil if this stream carries the other raft messages.
     private var appends: AppendFrameDecoder?
     private var messages: MessageFrameDecoder = MessageFrameDecoder()
-    /// The bytes received so far of an incomplete frame.
+    /// The start of a frame whose end has not arrived yet.
     package private(set) var rest: ByteBuffer = ByteBuffer()
 
     package init(appends: AppendFrameDecoder?) { self.appends = appends }
 
-    /// Takes all bytes of `piece`, and passes the messages that they complete to `take`.
+    /// Consumes all of `piece`, the next bytes of the stream, and passes each completed raft message to `take`.
     package mutating func decode(_ piece: inout ByteBuffer, _ take: (Message) -> Void) throws(StreamError) {
         while piece.readableBytes > 0 {
             if rest.readableBytes == 0 { swap(&rest, &piece) } else { extendRest(from: &piece) }
@@ -25,7 +25,7 @@ package struct StreamDecoder {
         }
     }
 
-    /// Moves from `piece` to `rest` only as many bytes as the decoder needs to make progress.
+    /// Moves bytes from `piece` to the incomplete frame in `rest`, but only as many as are needed to decode further.
     private mutating func extendRest(from piece: inout ByteBuffer) {
         let needed: Int = appends?.bytesNeeded(in: rest) ?? rest.bytesOfFrame(lengthAt: 0)
         precondition(needed > rest.readableBytes, "a whole frame was not decoded")

@@ -1,12 +1,13 @@
-/// The state machine that keeps one incoming stream connected: it dials, attaches, and redials after a loss, as long as
-/// the peer is a member. The caller performs the returned actions: it opens the sockets and sets the timers.
+/// The state machine that keeps one incoming raft stream connected: it dials the peer, and dials again after a failure,
+/// as long as the peer is a member. The caller performs the returned actions by opening sockets and setting timers.
 package struct StreamDial: Sendable {
     package enum State: Equatable, Sendable {
         case idle
-        /// A request is in progress; its number distinguishes a late response from the current one.
+        /// The request for the stream is in flight. `attempt` numbers the dials, so that a late response to an earlier
+        /// one is ignored.
         case dialling(attempt: Int)
         case attached(attempt: Int)
-        /// The next dial follows after the redial interval.
+        /// The last dial has failed or the stream was lost. The next dial follows after a pause.
         case waiting(attempt: Int)
         case stopped
     }
@@ -52,7 +53,7 @@ package struct StreamDial: Sendable {
         return .wait(attempt: attempt)
     }
 
-    /// Records that the redial interval is over, and starts the next attempt.
+    /// Records that the pause after a failed dial or a lost stream is over, and starts the next attempt.
     package mutating func waited(_ attempt: Int) -> Action {
         guard state == .waiting(attempt: attempt) else { return .nothing }
         return dial(attempt + 1)

@@ -7,8 +7,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import RaftCore
 
-/// Keeps one stream from a peer open and reads it: dials, checks the response, decodes, dials again when it is lost.
-/// Used on its event loop only.
+/// Reads one raft stream from a peer. It dials the peer, checks the response, and decodes the messages. It dials again
+/// whenever the stream is lost. Used on its event loop only.
 final class StreamReader {
     private let kind: StreamKind
     private let core: TransportCore
@@ -28,10 +28,11 @@ final class StreamReader {
 
     var isAttached: Bool { dial.isAttached }
 
-    /// Whether the stream is attached, and the peer has said that it takes ``CallFrame``s.
+    /// Whether the stream is connected, and the peer has announced that it accepts forwarded client calls
+    /// (``CallFrame``s).
     var takesCalls: Bool { isAttached && connection?.takesCalls == true }
 
-    /// The URL and address to which the stream is connected, or nil while it is not attached.
+    /// The URL and address to which the stream is connected, or nil while it is not connected.
     var target: PeerTarget? { isAttached ? connection?.target : nil }
 
     func start() { perform(dial.start()) }
@@ -98,7 +99,7 @@ final class StreamReader {
 
     // MARK: Responses
 
-    /// - Returns: whether the stream may be read.
+    /// Checks the head of the peer's response to the request for a stream, and returns whether the stream may be read.
     private func accept(_ head: HTTPResponseHead, _ attempt: Int) -> Bool {
         if head.status == .gone { core.removed(reportedBy: record.value.id) }
         guard head.status == .ok, mismatch(of: head) == nil else { return false }
@@ -109,8 +110,8 @@ final class StreamReader {
         return true
     }
 
-    /// Returns the reason to reject a stream that the peer has accepted, which is another cluster ID or too old a
-    /// version. Returns nil if there is none.
+    /// Returns why this member rejects a stream that the peer has opened: the peer has another cluster ID, or too old a
+    /// version. Returns nil if neither is the case.
     private func mismatch(of head: HTTPResponseHead) -> PeerFailure? {
         let cluster = head.headers.first(name: PeerHeader.clusterID) ?? ""
         guard cluster == core.identity.clusterID.description else { return .otherCluster(cluster) }
@@ -128,7 +129,7 @@ final class StreamReader {
         return .status(Int(head.status.code), String(text))
     }
 
-    /// One connection of the stream.
+    /// One TCP connection that carries the raft stream. Each dial creates a new one.
     private final class Connection: ResponseReceiver {
         private let attempt: Int
         private let reader: StreamReader
@@ -143,7 +144,7 @@ final class StreamReader {
         private var isHungUp = false
         private var failure: (any Error)?
 
-        /// The number of bytes to keep of a refusal's text.
+        /// The number of bytes to keep of the response body when the peer refuses the stream.
         private static let refusalBytes = 256
 
         var takesCalls: Bool { head?.headers.first(name: PeerHeader.calls) == "1" }
@@ -158,7 +159,8 @@ final class StreamReader {
             decoder = StreamDecoder(appends: reader.kind == .append ? appends : nil)
         }
 
-        /// Creates the handler through which the stream's frames bypass the HTTP handlers.
+        /// Creates the channel handler that passes the stream's body to this object directly, bypassing NIO's HTTP
+        /// handlers.
         func makeBodyDecoder() -> ChunkedBodyDecoder {
             let bodyDecoder = ChunkedBodyDecoder(self)
             self.bodyDecoder = bodyDecoder

@@ -11,8 +11,8 @@ internal import NIOPosix
 internal import Platform
 internal import RaftCore
 
-/// The state of a ``RaftTransport``: its peers, and the senders that are not peers yet. The core and everything that it
-/// owns run on one event loop, so that an iteration of the member costs one thread hop, whatever the number of peers.
+/// The state of a ``RaftTransport``: its peers, and the nodes that send to it but are not known members yet. All of it
+/// lives on one event loop, so that a batch of outgoing messages costs one thread hop, whatever the number of peers.
 final class TransportCore {
     let eventLoop: any EventLoop
     let identity: PeerIdentity
@@ -33,24 +33,26 @@ final class TransportCore {
     private var received: [Message] = []
     private var deliversSoon = false
     private(set) var isStopped = false
-    /// True once the member is about to stop. Messages that it does not accept are then dropped without a warning.
+    /// True once the member is about to stop. No warning is logged then when it refuses incoming messages.
     var memberStops = false
-    /// The peers that have refused this member's requests because it was removed from the cluster.
+    /// The peers that have refused a request because this member was removed from the cluster.
     private var reportersOfRemoval: Set<MemberID> = []
-    /// The apply checksums for Martlet members that request them.
+    /// The checksums of what this member's applied entries did. Martlet peers ask for them to detect diverging data.
     private(set) var checksumHeader: ChecksumHeader
-    /// Metrics of senders without an ID.
+    /// The traffic counters shared by all senders whose member ID is missing or unknown.
     private let unknownSenders = PeerMetrics(.none)
     private var databaseSyncs = NetworkStatistics().databaseSyncs
     private(set) var probes: PeerProbes?
     let idleConnections: IdleConnections
     private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
     private var receivedDatabases = 0
-    /// The memory budget for posted messages and snapshot envelopes that are still arriving.
+    /// The memory budget for raft messages that are still arriving in POST requests. A `MsgSnap` counts without its
+    /// database.
     var incoming = ByteBudget(limit: PeerLimits.incomingBytes)
     /// The number of databases that are being sent to members that have requested them.
     var databaseResponses = 0
-    /// The callbacks, by report number, of the members that wait for this member to compare its data with theirs.
+    /// The callbacks that answer peers which have reported that this member's data differs from theirs, by report
+    /// number. They are called when this member has checked its data.
     var divergenceReports: [UInt64: (SelfCheckResult?) -> Void] = [:]
     var lastDivergenceReport: UInt64 = 0
 
@@ -187,7 +189,7 @@ final class TransportCore {
     private func route(_ message: Message) {
         if let peer = peer(message.to) { return peer.queue(message) }
         if let remote = remotes.first(where: { $0.id == message.to }) {
-            // Ignore a full queue: dropped messages to a sender that is not a member yet are not counted.
+            // Ignore a full queue. The recipient is not a known member yet, so dropped messages to it are not counted.
             _ = remote.remote.pipeline.post(message)
             return
         }
@@ -226,7 +228,7 @@ final class TransportCore {
 
     // MARK: Reports to the member
 
-    /// - Returns: whether the member has accepted the report.
+    /// Passes an event of the transport to the member, and returns whether the member has accepted it.
     @discardableResult
     func report(_ report: PeerReport) -> Bool { host?.report(report, isIdle: false) ?? false }
 
@@ -267,7 +269,8 @@ final class TransportCore {
         peer.tunnel.receive(frames)
     }
 
-    /// Receives a snapshot whose database is durable. Earlier messages are passed to the member first.
+    /// Passes a received `MsgSnap` to the member, after all messages that arrived earlier. The snapshot's database is
+    /// already durable.
     func receiveSnapshot(_ message: Message) {
         deliver()
         if !report(.snapshot(message)) {
@@ -282,7 +285,8 @@ final class TransportCore {
         var batch: [Message] = []
         swap(&batch, &received)
         let count = batch.count
-        // A small batch suggests that the event loop has no other work, so it may write the WAL itself.
+        // A small batch suggests that this event loop has no other work. It may then do the member's WAL write on its
+        // own thread.
         let isIdle = count <= PeerLimits.idleBatch
         if host?.report(.messages(batch), isIdle: isIdle) != true {
             for message in batch { record(of: message.from).value.receiveFailures += 1 }
@@ -300,7 +304,8 @@ final class TransportCore {
 
     // MARK: Senders
 
-    /// Registers a sender that is not a peer, so that it can get responses.
+    /// Remembers the URLs of a node that has sent a request but is not a known member, so that its raft messages can be
+    /// answered.
     func remember(_ introduction: PeerIntroduction) {
         if let id = introduction.from { remember(id, introduction.peerURLs) }
     }
@@ -315,7 +320,7 @@ final class TransportCore {
         }
         // A connection that is still open may deliver a request after the transport has stopped.
         guard !isStopped else { return }
-        // At the limit, forget the oldest sender. Its next request registers it again.
+        // If too many non-members are remembered, forget the oldest. Its next request registers it again.
         if remotes.count >= PeerLimits.remotes { remotes.removeFirst().remote.pipeline.stop() }
         remotes.append((id, Remote(id, urls: urls, core: self)))
     }
@@ -348,8 +353,8 @@ final class TransportCore {
             let id = peer.id
             PeerVersions.request(from: id, urls: peer.urls.urls, through: connector, timeout: requestTimeout) {
                 [weak self] answer in
-                // A Martlet reports the version of etcd's API, so the member must learn whether the peer is a Martlet
-                // before it gets the version.
+                // A Martlet peer reports an etcd version too. So tell the member whether the peer is Martlet or etcd
+                // before passing on that version.
                 guard answer.server != nil, let probes = self?.probes else { return round.add(answer) }
                 probes.identify(id) { round.add(answer) }
             }

@@ -3,7 +3,7 @@ internal import MartletMemberCore
 internal import NIOCore
 internal import NIOHTTP1
 
-/// Collects the responses of all members to one request for their versions.
+/// Collects the responses when all members are asked for their versions (`/version`).
 final class VersionRound {
     private var remaining: Int
     private var versions: [PeerVersions] = []
@@ -18,7 +18,7 @@ final class VersionRound {
         if count == 0 { finish([]) }
     }
 
-    /// Adds the response to one request.
+    /// Adds one member's response, or its failure to respond.
     func add(_ member: PeerVersions) {
         versions.append(member)
         remaining -= 1

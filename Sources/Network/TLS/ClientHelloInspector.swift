@@ -13,8 +13,8 @@ final class ClientHelloInspector: ChannelDuplexHandler, RemovableChannelHandler 
     private let allowsTLS13: Bool
     private let makeHandler: (ClientHello) throws -> NIOSSLServerHandler
     private var bytes = ByteBuffer()
-    /// The writes that are buffered until the TLS handler is installed. They are only the opening frames of the
-    /// application protocol.
+    /// The outgoing data that is buffered until the TLS handler is installed. It is only the first frames of the
+    /// application protocol, such as HTTP/2's SETTINGS.
     private var written: [(data: NIOAny, promise: EventLoopPromise<Void>?)] = []
     private var writtenBytes = 0
     private var wantsFlush = false

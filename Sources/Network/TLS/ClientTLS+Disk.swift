@@ -3,8 +3,8 @@ package import Logging
 package import Platform
 
 extension ClientTLS {
-    /// - Parameter listener: the listener whose revocation list also applies to the servers that this client dials. A
-    ///   dialled member takes part in the cluster just like a member that connects to us.
+    /// - Parameter listener: the TLS server whose revocation list also applies to the servers that this client dials. A
+    ///   member with a revoked certificate must be kept out of the cluster, whichever side opens the connection.
     package convenience init(
         _ settings: TLSSettings, offering protocols: [String] = [], disk: any Disk,
         system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,

@@ -1,8 +1,9 @@
 package import NIOCore
 
-/// A channel handler that delays the TLS handshake of a client that offers only HTTP/2, until the server is ready for
-/// gRPC. Proxies and libraries that do not wait for the SETTINGS frame then use another member, as they do with etcd.
-/// Health probes are not delayed, because they also offer HTTP/1.1.
+/// A channel handler that delays the TLS handshake until the server is ready for gRPC, if the client offers only
+/// HTTP/2. Some proxies and libraries treat a finished handshake as readiness, without waiting for HTTP/2's SETTINGS.
+/// The delay makes them use another member, as they do with etcd. Health probes are not delayed, because they also
+/// offer HTTP/1.1.
 package final class HandshakeDelay: ChannelInboundHandler, RemovableChannelHandler {
     package typealias InboundIn = ByteBuffer
 

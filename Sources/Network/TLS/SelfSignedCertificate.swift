@@ -100,16 +100,15 @@ package enum SelfSignedCertificate {
     }
 
     private static func appendExtensions(_ hosts: [String], to output: inout DER.Serializer) throws {
-        // There is no key usage extension: if it lacked the right to sign certificates, the certificate's own signature
-        // would not be trusted. The extended key usage allows servers and clients, because members are clients of each
-        // other.
+        // Leave out the key usage extension: unless it allowed signing certificates, the self-signature would not be
+        // trusted. The extended key usage allows both servers and clients, because members are clients of each other.
         try append("2.5.29.37", to: &output) { value in
             try value.appendConstructedNode(identifier: .sequence) {
                 try $0.serialize("1.3.6.1.5.5.7.3.1" as ASN1ObjectIdentifier)
                 try $0.serialize("1.3.6.1.5.5.7.3.2" as ASN1ObjectIdentifier)
             }
         }
-        // Empty basic constraints say that the certificate is not a certificate authority.
+        // An empty basic constraints extension says that the certificate is not a certificate authority.
         try append("2.5.29.19", isCritical: true, to: &output) { value in
             value.appendConstructedNode(identifier: .sequence) { _ in }
         }

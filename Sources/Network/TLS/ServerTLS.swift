@@ -5,7 +5,8 @@ internal import NIOSSL
 package import Platform
 internal import Synchronization
 
-/// The server side of TLS: etcd's rules for certificates, and files that are read again when they have been replaced.
+/// The server side of TLS. It applies etcd's rules to client certificates, and reloads its TLS files when they have
+/// been replaced.
 ///
 /// ```swift
 /// let tls = try ServerTLS(settings, offering: ["h2"], disk: LinuxDisk(), logger: logger)
@@ -15,12 +16,12 @@ internal import Synchronization
 ///
 /// Usable from any thread.
 package final class ServerTLS: Sendable {
-    /// A cached TLS context that sends the names of `authorities` to clients, and the `base` context that it was made
-    /// from.
+    /// A cache entry: `context` is a copy of the TLS context `base` that also sends clients the names of `authorities`.
     private typealias Named = (base: PreparedContext, authorities: [NIOSSLCertificate], context: PreparedContext)
 
     private let prepared: Reloading<PreparedContext>
-    /// The further checks of a client's certificate, or nil if clients are not verified.
+    /// The checks of a client's certificate that follow the chain verification, such as allowed names and revocation.
+    /// It is nil if clients are not verified.
     let check: CertificateCheck?
     private let verifier: Reloading<ChainVerifier>?
     /// Whether the handshake sends the names of the trusted authorities, by which a client with several certificates
@@ -98,9 +99,9 @@ package final class ServerTLS: Sendable {
         }
         check.authorities = verifier.authorities
         let prepared: PreparedContext = try context(naming: verifier.authorities)
-        // A resumed session is not verified again: a certificate may have expired meanwhile, or an intermediate one may
-        // have been revoked. Sessions belong to a context, so a client that offers one gets a new context without any.
-        // Creating a context takes longer with more authorities, so all other clients share one.
+        // Prevent TLS session resumption, which skips verification although a certificate may have expired or been
+        // revoked since. Sessions are stored in the TLS context, so a client that offers one gets a new, empty context.
+        // All other clients share one context, because creating one is slow with many authorities.
         let chain = VerifiedChain(verifier)
         let allowsTLS13 = prepared.configuration.maximumTLSVersion == .tlsv13
         let reader = ClientHelloInspector(allowsTLS13: allowsTLS13) { [self] hello in
@@ -113,8 +114,9 @@ package final class ServerTLS: Sendable {
         try pipeline.addHandler(HandshakeGuard(side: side, check: check, chain: chain, logger: logger))
     }
 
-    /// Returns a context that has the newest certificate and sends the names of the newest authorities. The two are
-    /// combined here because the reload of one can succeed while that of the other fails.
+    /// Returns a TLS context that has the newest server certificate and sends clients the names of `authorities`. The
+    /// certificate and the CA file are reloaded separately and combined here, because one reload can fail while the
+    /// other succeeds.
     private func context(naming authorities: [NIOSSLCertificate]) throws(TLSSetupError) -> PreparedContext {
         let base: PreparedContext = prepared.latest()
         guard namesAuthorities else { return base }
@@ -139,7 +141,8 @@ package final class ServerTLS: Sendable {
     /// Whether clients need a certificate issued by a trusted authority.
     package var verifiesClients: Bool { check != nil }
 
-    /// The number of connections so far that got a TLS context of their own because they offered to resume a session.
+    /// The number of clients so far that have offered to resume a TLS session. Each got a new TLS context, which
+    /// prevents the resumption.
     package var connectionsWithOwnContext: Int { ownContexts.load(ordering: .relaxed) }
 }
 

@@ -9,13 +9,14 @@ package struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
     package let revoked: Reloading<RevocationList>?
-    /// The trusted authorities. They are never treated as revoked, because the listed serial numbers apply only to
-    /// certificates that they have issued.
+    /// The trusted certificate authorities. They are never treated as revoked, because the serial numbers in a
+    /// revocation list refer only to the certificates that these authorities have issued.
     package var authorities: [NIOSSLCertificate] = []
     /// The DNS resolver for matching a certificate to the peer's address, or nil if the two need not match.
     private let names: NameService?
-    /// The name or address for which the certificate must be valid, or nil to accept any. NIOSSL's own comparison is
-    /// laxer than Go's: it accepts a certificate for the connected IP address under every name.
+    /// The name or address for which the certificate must be valid, or nil to accept any. NIOSSL's host check is not
+    /// used because it is laxer than Go's: a certificate for the connected IP address passes it, whatever name was
+    /// dialled.
     var host: String?
 
     package init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
@@ -91,9 +92,9 @@ extension CertificateNames {
     /// The maximum number of concurrent DNS lookups of one certificate's names. Each lookup takes a thread.
     private static let mostLookups: Int = 16
 
-    /// Returns whether one of the certificate's DNS names belongs to the address `host`, either by a reverse lookup of
-    /// the address or by a forward lookup of the name. Wildcard names are compared only with the reverse lookup. The
-    /// first matching answer decides.
+    /// Returns whether one of the certificate's DNS names belongs to the IP address `host`. It tries a reverse lookup
+    /// of the address and a forward lookup of each name, and succeeds at the first match. Wildcard names are compared
+    /// only with the reverse lookup.
     package func belongs(to host: String, by service: NameService, on loop: any EventLoop) -> EventLoopFuture<Bool> {
         let verdict: EventLoopPromise<Bool> = loop.makePromise()
         @Sendable func ask(_ lookups: SharedLookups<[String]>, _ name: String) -> EventLoopFuture<[String]> {

@@ -84,7 +84,7 @@ package struct CertificateNames: Equatable {
 }
 
 extension NIOSSLCertificate {
-    /// The certificates in a PEM file, which may be a pipe that has been read before.
+    /// Returns the certificates in a PEM file. The path may also name a pipe, even one that has been read before.
     package static func all(inFile path: String) throws -> [NIOSSLCertificate] {
         try fromPEMBytes(TLSFileSource.system.read(path, TLSLimits.fileBytes))
     }

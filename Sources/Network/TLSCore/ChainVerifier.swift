@@ -12,8 +12,8 @@ internal import SwiftASN1
 
 /// Verifies a peer's certificate by finding a chain from it to a trusted authority, by the rules of Go's `crypto/x509`.
 ///
-/// Neither library can do this job: BoringSSL's verifier refuses chains that etcd accepts, and swift-certificates
-/// cannot read certificates that are signed with RSA-PSS.
+/// The TLS libraries cannot be used for this: BoringSSL's verifier refuses chains that etcd accepts, and
+/// swift-certificates cannot read certificates that are signed with RSA-PSS.
 package struct ChainVerifier: Sendable {
     /// The extended key usage that the peer's certificate must allow.
     package enum Purpose: Sendable {
@@ -22,7 +22,8 @@ package struct ChainVerifier: Sendable {
         fileprivate var identifier: ASN1ObjectIdentifier { [1, 3, 6, 1, 5, 5, 7, 3, self == .server ? 1 : 2] }
     }
 
-    /// These limits bound the work for one peer, which may send many certificates that sign each other.
+    /// The limits on signature checks and name comparisons while one peer is verified. A peer could otherwise cause
+    /// unbounded work by sending many certificates that sign each other.
     private static let signatureLimit: Int = 100
     private static let nameComparisonLimit: Int = 10_000
 
@@ -44,7 +45,8 @@ package struct ChainVerifier: Sendable {
         let shown: [X509Certificate]
         let time: Int
         var signatures: Int = 0
-        /// The reason why the last correctly signed chain was rejected, which becomes the error if no chain is found.
+        /// The error to report if no valid chain is found. It is the reason why the last correctly signed chain was
+        /// rejected, if there was one.
         var obstacle: String = "certificate signed by unknown authority"
     }
 

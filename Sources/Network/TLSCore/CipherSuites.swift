@@ -1,12 +1,12 @@
-/// The configured cipher suites, grouped by how the library supports them.
+/// The configured cipher suites, grouped by how BoringSSL supports them.
 ///
-/// etcd accepts the names of all suites that Go knows. BoringSSL lacks some of these, all of them broken or weak: a
-/// list that contains them still works, and ``missing`` names them.
+/// etcd accepts the names of all suites that Go knows. BoringSSL lacks some broken or weak suites. A list that contains
+/// such suites still works, and ``missing`` names them.
 package struct CipherSuites: Equatable {
     /// The TLS 1.2 suites in BoringSSL's notation, or nil to use the default suites.
     package private(set) var tls12: String?
-    /// Whether only TLS 1.3 suites are configured. Such suites cannot be selected individually, but listing no others
-    /// excludes TLS 1.2.
+    /// Whether only TLS 1.3 cipher suites are configured. BoringSSL cannot select among those, so the only effect is
+    /// that TLS 1.2 is turned off.
     package private(set) var needsTLS13 = false
     /// The configured suites that Go knows and BoringSSL lacks.
     package private(set) var missing: [String] = []
@@ -42,8 +42,8 @@ package struct CipherSuites: Equatable {
         "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256",
     ]
 
-    /// Maps the RFC name of each supported TLS 1.2 suite to BoringSSL's name. Go also accepts the names of the ChaCha20
-    /// suites without their hash.
+    /// Maps the RFC name of each supported TLS 1.2 suite to BoringSSL's name. As in Go, the ChaCha20 suites may also be
+    /// named without the `_SHA256` suffix.
     private static let available: [String: String] = [
         "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
         "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",

@@ -11,7 +11,7 @@ package final class ClientTLS: Sendable {
     private typealias Loaded = (context: Reloading<PreparedContext>, verifier: Reloading<ChainVerifier>?)
 
     private let load: @Sendable () throws(TLSSetupError) -> Loaded
-    /// The TLS context and the verifier, or nil until the files are first needed.
+    /// The TLS context and the verifier of server certificates, or nil until the TLS files are first needed.
     private let loaded = Mutex<Loaded?>(nil)
     private let check: CertificateCheck
     private let verifiesServers: Bool
@@ -37,7 +37,7 @@ package final class ClientTLS: Sendable {
         let suites = try CipherSuites(settings.cipherSuites)
         let shown = [files.clientPaths.certificate, files.clientPaths.key].filter { !$0.isEmpty }
         load = { () throws(TLSSetupError) in
-            // A configured file is read even where it is not used, so that mistakes are reported.
+            // Read a configured CA file even if servers are not verified, so that a mistake in it is reported.
             let verifier: Reloading<ChainVerifier>? =
                 settings.trustsAllServers && settings.trustedCAFile.isEmpty
                 ? nil : try files.verifier(for: .server, or: system, logger: logger, now: now)
@@ -63,7 +63,8 @@ package final class ClientTLS: Sendable {
         }
         serverName = settings.serverName
         verifiesServers = !settings.trustsAllServers
-        // As in etcd, the names that members require of clients are also required of the servers that they dial.
+        // As in etcd, the allowed common names and host names for clients also apply to the servers that this member
+        // dials.
         check = CertificateCheck(settings, revoked: revoked, names: nil)
         if !shown.isEmpty || !settings.trustedCAFile.isEmpty { _ = try self.files() }
     }
@@ -77,8 +78,8 @@ package final class ClientTLS: Sendable {
         }
     }
 
-    /// Loads the files on another thread if they are not loaded yet, so that `install` does not block. The future fails
-    /// with a `TLSSetupError` if they cannot be used.
+    /// Loads the TLS files on another thread if they are not loaded yet, so that `install` does not block. The future
+    /// fails with a `TLSSetupError` if the files cannot be used.
     package func ready(on eventLoop: any EventLoop) -> EventLoopFuture<Void> {
         if loaded.withLock({ $0 != nil }) { return eventLoop.makeSucceededVoidFuture() }
         return NIOThreadPool.singleton.runIfActive(eventLoop: eventLoop) { _ = try self.files() }

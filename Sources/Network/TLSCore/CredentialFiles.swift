@@ -61,8 +61,9 @@ package struct CredentialFiles: Sendable {
         }
     }
 
-    /// Logs how many certificates a CA file has, and warns if parts of the file were skipped. Go skips a PEM block that
-    /// is indented or has another label, so trusting such a block would trust more than etcd does.
+    /// Logs how many certificates a CA file has, and warns if parts of the file were skipped. As in Go, a PEM block is
+    /// skipped if it is indented or not labelled as a certificate. Accepting it would trust more authorities than etcd
+    /// does.
     private func report(_ count: Int, in path: String, to logger: Logger) throws(TLSSetupError) {
         let bytes: [UInt8] = try read(path, flag: flags.authorities, limit: TLSLimits.fileBytes)
         let fields: Logger.Metadata = ["file": "\(path)", "certificates": "\(count)"]
@@ -115,7 +116,7 @@ package struct CredentialFiles: Sendable {
             let all = try NIOSSLCertificate.fromPEMBytes(Array(PEMBlocks.all(in: bytes).joined().utf8))
             if !all.isEmpty { return all }
         } catch {
-            // The library's error has no more detail than the one thrown below.
+            // Ignore NIOSSL's error, which has no more detail than the one thrown below.
         }
         throw unusable(path, flag, "tls: failed to find any PEM data in certificate input")
     }

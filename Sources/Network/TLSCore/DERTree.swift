@@ -31,7 +31,8 @@ struct DERTree: Sendable {
         (try? ASN1ObjectIdentifier(derEncoded: node)) == identifier
     }
 
-    /// Returns the value of the extension with this identifier. The receiver must be the signed part of a certificate.
+    /// Returns the value of the X.509 extension with this identifier. `self` must be the signed part of a certificate
+    /// (`tbsCertificate`).
     func extensionValue(_ identifier: ASN1ObjectIdentifier) throws -> DERTree? {
         // Each extension has an identifier, an optional critical flag, and the value.
         let extensions: [DERTree] = tagged(3)?.children.first?.children ?? []

@@ -16,8 +16,8 @@ extension PreparedContext: Expiring {
 }
 
 extension ChainVerifier: Expiring {
-    /// The expiry of the next authority to expire. An expired authority counts only if all have expired, because CA
-    /// bundles keep old certificates.
+    /// The time at which the next trusted authority expires. Authorities that have already expired count only if all
+    /// have, because CA bundles keep old certificates.
     var expiry: Int? {
         let times = authorities.map(\.notValidAfter)
         let present = certificateTime()

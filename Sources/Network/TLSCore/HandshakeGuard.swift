@@ -20,8 +20,8 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
 
     private enum State {
         case handshaking
-        /// The certificate is being checked. The payload is the data received meanwhile, which is at most one read
-        /// because no more is requested.
+        /// The peer's certificate is being checked. The payload is the data received meanwhile. That is at most one
+        /// socket read, because no further read is requested.
         case checking([NIOAny])
         case open
         /// The peer was refused, and all further data is dropped while the connection closes.
@@ -38,8 +38,8 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
     private var timer: Scheduled<Void>?
 
     /// - Parameters:
-    ///   - chain: the verification of the peer, if there is one.
-    ///   - verified: succeeds when the peer has passed, and fails when it is refused or leaves.
+    ///   - chain: the verification of the peer's certificate chain, or nil if the chain is not verified.
+    ///   - verified: succeeds when the peer has passed all checks, and fails when it is refused or disconnects.
     package init(
         side: Side, check: CertificateCheck?, chain: VerifiedChain? = nil, logger: Logger,
         verified: EventLoopPromise<Void>? = nil
@@ -75,8 +75,8 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
         let handler = try? context.pipeline.syncOperations.handler(type: NIOSSLHandler.self)
         guard let check else { return open(context, with: []) }
         guard let certificate = handler?.peerCertificate else { return fail("tls: no certificate to check", context) }
-        // As a last safeguard, refuse an unverified peer here, in case its ClientHello was misread and a session
-        // resumed.
+        // As a last safeguard, refuse a peer whose certificate chain was not verified. That could happen if a misread
+        // ClientHello had let it resume a TLS session.
         if let chain, (try? chain.verdict?.get()) == nil { return fail("tls: a session was resumed", context) }
         state = .checking([])
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
@@ -188,7 +188,7 @@ package struct TLSHandshakeError: Error, Equatable, CustomStringConvertible {
 
 /// Translates BoringSSL's errors into the texts of etcd's log, where etcd has an equivalent.
 package enum HandshakeFailure {
-    /// Pairs of a substring of BoringSSL's error and the text to report for it.
+    /// Each pair has a substring to look for in BoringSSL's error, and the text to report for that error.
     private static let reasons = [
         ("WRONG_VERSION_NUMBER", "tls: first record does not look like a TLS handshake"),
         ("HTTP_REQUEST", "tls: first record does not look like a TLS handshake"),
@@ -215,8 +215,8 @@ package enum HandshakeFailure {
         return reasons.first { text.contains($0.0) }?.1 ?? NetworkErrorText.text(error)
     }
 
-    /// Translates a TLS alert from the peer into a readable error. Returns nil for all other errors, because later
-    /// handlers need their original types.
+    /// Translates a TLS alert from the peer into a readable error. Returns nil for all other errors, which later
+    /// handlers need to see unchanged.
     static func refusal(_ error: any Error) -> TLSHandshakeError? {
         guard error is BoringSSLError else { return nil }
         let reason = text(error)

@@ -66,7 +66,7 @@ struct NameConstraints: Sendable {
     private static func host(of name: GeneralName) -> ArraySlice<UInt8>? {
         var host: ArraySlice<UInt8> = name.bytes[...]
         switch name.kind {
-        // An IPv4 address that is mapped to IPv6 matches the same hosts.
+        // Compare an IPv4-mapped IPv6 address as the IPv4 address that it stands for.
         case .address: return host.starts(with: [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff]) ? host.dropFirst(12) : host
         case .dns: break
         case .email:

@@ -31,8 +31,8 @@ package enum PEMBlocks {
         all(in: bytes).first { !$0.hasPrefix("-----BEGIN EC PARAMETERS-----") }
     }
 
-    /// Returns the block unchanged, followed by a copy under the label of each kind of key, for the caller to try in
-    /// turn. Go detects the kind of a key from its content, whatever the label says.
+    /// Returns a PEM block, followed by copies of it that are relabelled as each kind of key. The caller tries them in
+    /// turn, because Go detects the kind of a key from its content and ignores the label.
     package static func underEachLabelOfKeys(_ block: String) -> [String] {
         let lines: [Substring] = block.split(separator: "\n")
         let body: String = lines.dropFirst().dropLast().joined(separator: "\n")

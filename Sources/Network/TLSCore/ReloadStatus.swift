@@ -24,8 +24,8 @@ package struct ReloadStatus: Sendable, Equatable {
         self.error = error
     }
 
-    /// Whether new connections are refused because of this file. After a failed reload the previous certificates stay
-    /// in use, but a previous revocation list does not.
+    /// Whether new connections are refused because this file could not be reloaded. That applies only to a revocation
+    /// list. For other files, the previous contents stay in use.
     package var refusesConnections: Bool { kind == .revocationList && error != nil }
 
     /// Merges the statuses of listeners that read the same file into one status for each file.

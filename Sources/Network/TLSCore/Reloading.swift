@@ -7,7 +7,7 @@ internal import Synchronization
 /// Holds a value that is read from files, and reads it again when one of the files has changed. A failed reload is
 /// retried at once after another change, and otherwise at most once a second.
 package final class Reloading<Value: Sendable>: Sendable {
-    /// The stamp of each file, by which changes are detected. A missing file has nil.
+    /// The inode, size and change times of each file, by which a change is detected. A missing file has nil.
     private typealias Stamps = [FileStamp?]
 
     private struct Failure {
@@ -17,7 +17,7 @@ package final class Reloading<Value: Sendable>: Sendable {
     }
 
     private struct State {
-        /// The stamps of the files at the last attempt to load them.
+        /// The inodes, sizes and change times of the files at the last attempt to load them.
         var stamps: Stamps
         /// The value from the last successful load.
         var value: Value
@@ -44,7 +44,7 @@ package final class Reloading<Value: Sendable>: Sendable {
     private let reading = Mutex(())
     /// The queue that reads the files for callers that must not block. A long revocation list takes seconds to read.
     private let queue = DispatchQueue(label: "reload")
-    /// Whether a background reload that ``status()`` has started is in flight.
+    /// True while a reload that ``status()`` has started is running in the background.
     private let isRefreshing = Atomic(false)
 
     /// - Throws: when the files cannot be used as they are now.
@@ -57,14 +57,17 @@ package final class Reloading<Value: Sendable>: Sendable {
         self.disk = disk
         self.logger = logger
         self.load = load
-        // Take the stamps before reading the files, so that a change during the read is noticed later.
+        // Record the files' sizes and change times before reading the files, so that a change during the read is
+        // noticed later.
         let stamps = Self.stamps(paths, disk)
         state = Mutex(State(stamps: stamps, value: try load()))
     }
 
-    /// Returns the newest value that could be loaded. A failed reload keeps the previous value, because a certificate
-    /// and its key are two files that are replaced one after the other. While one caller reloads, the others wait,
-    /// because the previous value may trust an authority that was removed long ago.
+    /// Returns the newest value that could be loaded from the files.
+    ///
+    /// A failed reload keeps the previous value, because a certificate and its key do not match while only one of their
+    /// two files has been replaced. While one caller reloads, the others wait, because the previous value may trust an
+    /// authority that was removed long ago.
     package func latest() -> Value { refreshed(waits: true).value }
 
     /// Returns the value that the files hold now, never a previous one. The future fails with a `TLSSetupError` while

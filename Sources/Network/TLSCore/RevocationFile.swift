@@ -16,7 +16,7 @@ struct RevocationFile {
     private var rest: ArraySlice<UInt8>
     private var lists: [DERTree] = []
 
-    /// Returns the lists in the file, of which there is at least one. Takes O(bytes) time.
+    /// Returns the revocation lists in a file's bytes, and throws if there is none. O(bytes).
     static func lists(in bytes: [UInt8]) throws -> [DERTree] {
         var file = RevocationFile(rest: bytes[...])
         try file.read()
@@ -54,8 +54,9 @@ struct RevocationFile {
         if lists.isEmpty { throw RevocationList.Malformed(description: "it holds no list") }
     }
 
-    /// Consumes and returns the DER list at the current position, or returns nil if there is none. A list begins with
-    /// two nested sequences. The text of a serial number can look the same, but contains no object identifier.
+    /// Consumes and returns the DER revocation list at the current position, or returns nil if there is none. A list is
+    /// recognized by two nested DER sequences and an object identifier. The digits of a printed serial number can look
+    /// like the sequences, but contain no object identifier.
     private mutating func takeDER() throws -> DERTree? {
         guard rest.first == 0x30, let first = rest.dropFirst().first else { return nil }
         let lengthBytes: Int = first < 0x80 ? 0 : Int(first & 0x7F)
@@ -70,8 +71,8 @@ struct RevocationFile {
             rest = body.dropFirst(length)
             return list
         }
-        // These bytes cannot be text: the sequence tag is the digit 0, and in UTF-8 no byte from 0x80 to 0x84 follows a
-        // digit.
+        // Such bytes must be damaged DER and not text. DER's sequence tag is also the character `0`, but in UTF-8 no
+        // byte from 0x80 to 0x84 can follow that character.
         if first >= 0x80 { throw failure("a list that is damaged or cut short") }
         return nil
     }
@@ -86,7 +87,8 @@ struct RevocationFile {
         guard let block = Base64.decodeWholeGroups(body.filter { !Self.isSpace($0) }).flatMap({ try? DERTree($0) })
         else { throw failure("a block that is damaged") }
         rest = rest[(body.endIndex + last.count)...]
-        // A list may be mislabelled as a certificate, but only a list has a time among its top-level fields.
+        // A revocation list may be mislabelled as a certificate. It is recognized by a time among its top-level fields,
+        // which a certificate does not have.
         let hasTime: Bool =
             block.children.first?.children.contains { [.utcTime, .generalizedTime].contains($0.identifier) } ?? false
         return hasTime || !label.elementsEqual("CERTIFICATE".utf8) ? block : nil

@@ -1,19 +1,19 @@
 internal import SwiftASN1
 
-/// The serial numbers in a file of certificate revocation lists: RFC 5280 section 5. As in etcd, only serial numbers
-/// are compared, not the issuers of list and certificate.
+/// The serial numbers in a file of certificate revocation lists (RFC 5280 section 5). As in etcd, a certificate is
+/// revoked if its serial number is listed, whoever issued the list.
 package struct RevocationList: Equatable {
     /// The revoked serial numbers, big-endian and without leading zeros.
     private var serials: Set<[UInt8]> = []
 
     /// - Parameter bytes: one or more lists in DER or PEM; see ``RevocationFile``.
-    /// - Throws: when any part is or may be a list that cannot be read.
+    /// - Throws: if the bytes contain a damaged list, or anything that might be the remains of one.
     package init(_ bytes: [UInt8]) throws {
         for list in try RevocationFile.lists(in: bytes) { try add(list) }
     }
 
-    /// Adds the serial numbers of one list. Every field is checked, because a certificate or a signing request has
-    /// nearly the form of an empty list.
+    /// Adds the serial numbers of one revocation list. Every field is checked, so that a certificate or a signing
+    /// request is not mistaken for an empty list.
     private mutating func add(_ list: DERTree) throws {
         let parts: [DERTree] = list.children
         guard parts.map(\.identifier) == [.sequence, .sequence, .bitString] else { throw Malformed() }
@@ -21,7 +21,8 @@ package struct RevocationList: Equatable {
         func take(_ identifiers: ASN1Identifier...) -> DERTree? {
             fields.first.map { identifiers.contains($0.identifier) } == true ? fields.removeFirst() : nil
         }
-        // The fields are the optional version, the algorithm, the issuer, this update, and the optional next update.
+        // A revocation list starts with an optional version, the signature algorithm, the issuer, the time
+        // `thisUpdate`, and an optional `nextUpdate`.
         _ = take(.integer)
         guard take(.sequence) != nil, take(.sequence) != nil, take(.utcTime, .generalizedTime) != nil else {
             throw Malformed()

@@ -2,8 +2,9 @@ package import NIOSSL
 internal import Platform
 internal import Synchronization
 
-/// Loads the certificate authorities that the machine trusts, from the same places as Go: the first readable one of the
-/// usual bundle files, and all files in the usual directories. They are read from disk on first use, and then cached.
+/// Loads the certificate authorities that the machine trusts. Like Go, it reads the first readable file from a list of
+/// standard CA bundles, and all files in the standard CA directories. The certificates are read on first use, and then
+/// cached.
 ///
 /// Usable from any thread.
 package final class SystemAuthorities: Sendable {
@@ -18,8 +19,8 @@ package final class SystemAuthorities: Sendable {
     private let disk: TLSFileSource
     private let kept = Mutex<[NIOSSLCertificate]?>(nil)
 
-    /// - Parameter environment: `SSL_CERT_FILE` replaces the usual files; `SSL_CERT_DIR`, several separated by `:`,
-    ///   replaces the usual directories.
+    /// - Parameter environment: the environment variables. `SSL_CERT_FILE` replaces the standard CA bundles.
+    ///   `SSL_CERT_DIR` replaces the standard CA directories with a list that is separated by `:`.
     package init(files disk: TLSFileSource, environment: [String: String] = [:]) {
         func places(_ variable: String, _ usual: [String], _ separate: (String) -> [String]) -> [String] {
             guard let text = environment[variable], !text.isEmpty else { return usual }
@@ -47,8 +48,8 @@ package final class SystemAuthorities: Sendable {
         for file in files where read(file, into: &found) { break }
         for directory in directories {
             do throws(DiskError) {
-                // Entries named by a hash are links to files in the same directory. Other files without certificates
-                // are ignored.
+                // Read every entry, including the hash-named links to files in the same directory. Files without
+                // certificates are ignored.
                 for name in try disk.list(directory) { read("\(directory)/\(name)", into: &found) }
             } catch {
                 if error.reason != .notFound { found.note("open \(directory): \(error.reason.text)") }
@@ -64,7 +65,7 @@ package final class SystemAuthorities: Sendable {
         var certificates: [NIOSSLCertificate] = []
         var known: Set<NIOSSLCertificate> = []
         var stamps: Set<FileStamp> = []
-        /// The first error that occurred while reading.
+        /// The first error that occurred while reading the system's CA files.
         var failure: String?
 
         mutating func note(_ failure: String) { self.failure = self.failure ?? failure }

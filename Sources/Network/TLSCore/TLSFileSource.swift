@@ -1,8 +1,8 @@
 internal import MartletPOSIX
 package import Platform
 
-/// The file operations with which certificates, keys and revocation lists are read. The files can be the system's,
-/// those of a `Disk`, or bytes in memory.
+/// The file operations with which certificates, keys and revocation lists are read. They can use the real file system,
+/// a `Disk`, or bytes in memory.
 package struct TLSFileSource: Sendable {
     package static let system: TLSFileSource = TLSFileSource { _ in nil }
 

@@ -53,8 +53,8 @@ package struct TLSSettings: Sendable, Equatable {
                 "ClientKeyFile and ClientCertFile must both be present or both absent: "
                     + "key: \(clientKeyFile), cert: \(clientCertificateFile)]")
         }
-        // As in etcd, two blank allow-lists conflict only if there is a certificate: a template may set both to the
-        // empty string for a member without TLS.
+        // As in etcd, the two lists of allowed names exclude each other. The exception is a member without a
+        // certificate whose lists are both just the empty string, as a configuration template may set them.
         if !allowedCommonNames.isEmpty && !allowedHostNames.isEmpty
             && (!isEmpty || allowedCommonNames + allowedHostNames != ["", ""])
         {
@@ -90,7 +90,7 @@ package struct TLSFlags: Sendable, Equatable {
     package static let clients = TLSFlags(prefix: "", revocationList: "client-crl-file")
     package static let peers = TLSFlags(prefix: "peer-", revocationList: "peer-crl-file")
     package static let metrics: TLSFlags = TLSFlags(prefix: "metrics-", revocationList: "metrics-crl-file")
-    /// The flags of the discovery client, which only dials and has no listener.
+    /// The TLS flags of the client for etcd's discovery service, which only dials and has no listener.
     package static let discovery = TLSFlags(
         certificate: "discovery-cert", key: "discovery-key", authorities: "discovery-cacert")
 

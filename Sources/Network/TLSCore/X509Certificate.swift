@@ -7,8 +7,8 @@ internal import _CryptoExtras
 struct X509Certificate: Sendable {
     struct Malformed: Error {}
 
-    /// The extensions that may be critical: key usage, alternative names, basic and name constraints, distribution
-    /// points, the four about policies, and extended key usage.
+    /// The X.509 extensions that a certificate may mark as critical: key usage, alternative names, basic and name
+    /// constraints, CRL distribution points, the four policy extensions, and extended key usage.
     private static let known: [ASN1ObjectIdentifier] = [15, 17, 19, 30, 31, 32, 33, 36, 54, 37].map { [2, 5, 29, $0] }
     private static let anyPurpose: ASN1ObjectIdentifier = "2.5.29.37.0"
 
@@ -40,7 +40,8 @@ struct X509Certificate: Sendable {
         body = parts[0]
         algorithm = parts[1]
         signature = parts[2].bytes.dropFirst()
-        // The five sequences in the body are the algorithm, the issuer, the validity, the subject and the key.
+        // The signed part of a certificate has five DER sequences: the algorithm, the issuer, the validity, the subject
+        // and the key.
         let fields: [DERTree] = body.children.filter { $0.identifier == .sequence }
         guard fields.count == 5, fields[0].encoded == algorithm.encoded, fields[2].children.count == 2 else {
             throw Malformed()
@@ -80,8 +81,8 @@ struct X509Certificate: Sendable {
         purposes.isEmpty || purposes.contains(purpose) || purposes.contains(Self.anyPurpose)
     }
 
-    /// False for an RSA key outside Go's range of 1,024 to 8,192 bits. Shorter keys can be broken, and longer ones
-    /// occupy the event loop.
+    /// False for an RSA key outside Go's range of 1,024 to 8,192 bits. Shorter keys can be broken, and verifying with
+    /// longer ones would block the event loop.
     var hasAcceptedKeySize: Bool {
         guard key.children.first?.children.first?.is("1.2.840.113549.1.1.1") == true else { return true }
         let numbers: DERTree? = key.children.last.flatMap { try? DERTree($0.bytes.dropFirst()) }
@@ -140,7 +141,7 @@ struct X509Certificate: Sendable {
 
     private func isSigned(_ digest: some Digest, _ scheme: Scheme, by key: ArraySlice<UInt8>) -> Bool {
         guard scheme == .ecdsa else {
-            // The limit keeps a client's own large key from occupying the event loop.
+            // Limit the size of an RSA key, because verifying with a huge key from a client would block the event loop.
             guard key.count < 1100, let key = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: Array(key)) else {
                 return false
             }

@@ -17,11 +17,12 @@ struct ClientCall {
     var response = MessageReader()
     /// True once the call has ended for its caller, although the stream is still being closed.
     var isFinished = false
-    /// The bytes received while the call is paused, for which the stream's window has not been reopened. It is nil
-    /// while the call is not paused.
+    /// While the call is paused, the received bytes that have not been returned to the stream's flow-control window. It
+    /// is nil while the call is not paused.
     var withheldBytes: Int?
     var deadline: Scheduled<Void>?
-    /// The size of the response's header list, counted as the server counts it. The count restarts for the trailers.
+    /// The size of the response's headers so far, counted as in RFC 9113 section 10.5.1. The count restarts for the
+    /// trailers.
     var headerListBytes = 0
 
     private var httpStatus: UInt16?

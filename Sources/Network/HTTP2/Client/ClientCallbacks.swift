@@ -60,7 +60,8 @@ func registerClientCallbacks(_ callbacks: OpaquePointer?) {
     }
 }
 
-/// Returns how much of the request goes into the next DATA frame; ``ClientConnection/writeBody`` writes it.
+/// The callback that tells nghttp2 how many bytes of a request go into the next DATA frame.
+/// ``ClientConnection/writeBody`` then writes those bytes.
 let readClientBody: nghttp2_data_source_read_callback = { _, _, _, limit, flags, source, userData in
     // SAFETY: nghttp2's pointers are valid during the callback; see the top of the file.
     guard let source, let flags, let client = connection(userData) else {

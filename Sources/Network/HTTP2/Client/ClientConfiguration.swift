@@ -4,8 +4,8 @@ public import NIOCore
 public struct ClientConfiguration: Sendable {
     /// The maximum size of a response message after decompression. etcd's client accepts 2 GiB − 1.
     public var maxMessageBytes = Int(Int32.max)
-    /// The limit on the bytes of partly received responses on a connection. A call that receives data fails if the
-    /// responses of the other calls exceed this limit.
+    /// The limit on the total bytes of partly received responses on a connection. A call fails if it receives data
+    /// while the other calls alone exceed this limit.
     package var maxIncompleteBytes: Int = .max
     /// The maximum number of open calls on one connection. Further calls fail at once.
     public var maxOpenCalls = 100_000
@@ -21,7 +21,7 @@ public struct ClientConfiguration: Sendable {
     public var maxWriteBytes = 256 << 10
 
     public var connectTimeout = TimeAmount.seconds(5)
-    /// Whether `HTTPS_PROXY` applies.
+    /// Whether the connection goes through the proxy that `HTTPS_PROXY` names, if any.
     package var usesProxy: Bool = true
     /// The time without received data after which the client pings, or nil for no pings. etcd's servers allow one ping
     /// in 5 s, and only while a call is open, so this client pings only while a call is open.
@@ -29,8 +29,8 @@ public struct ClientConfiguration: Sendable {
     /// Timeout for the response to a ping.
     public var keepaliveTimeout = TimeAmount.seconds(20)
     public var userAgent = "grpc-martlet"
-    /// Adds the TLS handlers, as the first in the pipeline, to a channel that is about to connect. The ALPN protocol
-    /// must be `h2`. Leave it nil for HTTP/2 without TLS.
+    /// Adds the TLS handlers at the front of a channel that is about to connect. They must offer `h2` by ALPN. Leave
+    /// this nil for HTTP/2 without TLS.
     public var secure: (@Sendable (any Channel) throws -> Void)?
 
     public init() {}

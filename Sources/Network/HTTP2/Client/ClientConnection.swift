@@ -4,7 +4,7 @@ internal import NIOCore
 /// thread-safe interface.
 ///
 /// Invariants:
-/// 1. `calls[slot]` is set exactly from `start` until nghttp2 has closed or refused its stream.
+/// 1. A call occupies an element of `calls` from `start` until nghttp2 has closed or refused its stream.
 /// 2. Promises are fulfilled outside of nghttp2's callbacks, so that their observers may start further calls.
 final class ClientConnection: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
@@ -41,7 +41,7 @@ final class ClientConnection: ChannelInboundHandler {
         case result(EventLoopPromise<[UInt8]>, Result<[UInt8], GRPCStatus>)
         case event(@Sendable (GRPCClientStream.Event) -> Void, GRPCClientStream.Event)
 
-        /// Creates the result for a call that ends before the server has ended it.
+        /// Creates the result that reports `status` to the caller, for a call that the server has not ended.
         init(_ caller: ClientCall.Caller, _ status: GRPCStatus) {
             switch caller {
             case .unary(let promise): self = .result(promise, .failure(status))
@@ -132,8 +132,8 @@ final class ClientConnection: ChannelInboundHandler {
         scheduleWrite()
     }
 
-    /// Pauses or resumes a call. While it is paused its window is not reopened, so the server can send no more than the
-    /// rest of that window.
+    /// Pauses or resumes a call. The flow-control window of a paused call is not reopened, so the server can send only
+    /// what is left of that window.
     func setPaused(_ isPaused: Bool, _ stream: StreamID) {
         guard let slot = slots[stream], isPaused != (calls[slot]?.withheldBytes != nil) else { return }
         if let bytes = calls[slot]?.withheldBytes, bytes > 0 {
@@ -227,7 +227,8 @@ final class ClientConnection: ChannelInboundHandler {
         let before: Int = calls[slot]?.response.bytes.count ?? 0
         defer {
             incompleteBytes += (calls[slot]?.response.bytes.count ?? 0) - before
-            // Leave this call's own bytes out, so that a single response may reach the maximum message size.
+            // Count only the other calls' bytes against the limit, so that a single response may reach the maximum
+            // message size.
             if incompleteBytes - (calls[slot]?.response.bytes.count ?? 0) > configuration.maxIncompleteBytes {
                 end(slot, .tooManyQueuedBytes, reset: ErrorCode.cancel)
             }
@@ -273,7 +274,7 @@ final class ClientConnection: ChannelInboundHandler {
     }
 
     /// Writes one DATA frame of a request.
-    /// - Returns: the value that the callback must return to nghttp2.
+    /// - Returns: the return value for nghttp2's `send_data` callback.
     func writeBody(slot: Int, count: Int, frameHeader: some Collection<UInt8>) -> Int32 {
         guard let session = sessionIfOpen else { preconditionFailure("a body without a session") }
         session.output.writeBytes(frameHeader)

@@ -124,7 +124,7 @@ package struct ConnectionLoad {
     package let openCalls: Int
     /// The maximum number of concurrent calls that the server has announced.
     package let callLimit: Int
-    /// The number of calls that the client has ended early by resetting their streams.
+    /// The number of calls that the client has ended early with RST_STREAM.
     package let resets: Int
     package let lastRead: NIODeadline
 }

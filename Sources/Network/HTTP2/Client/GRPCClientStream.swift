@@ -32,8 +32,8 @@ public final class GRPCClientStream: Sendable {
         onLoop { connection, stream in if let stream = stream.value { connection.send(nil, on: stream) } }
     }
 
-    /// Pauses or resumes the call. While it is paused, the server can send no more than the rest of the stream's
-    /// window.
+    /// Pauses or resumes the call. While it is paused, the server can send only what is left of the stream's
+    /// flow-control window.
     package func setPaused(_ isPaused: Bool) {
         onLoop { connection, stream in if let stream = stream.value { connection.setPaused(isPaused, stream) } }
     }

@@ -14,13 +14,13 @@ internal import RaftCore
 /// out the output. The member reads no clock, file or random number. `MemberLoop` drives it on a thread, and the
 /// simulation drives it on virtual time.
 ///
-/// The member coordinates its parts. Each part is a struct that owns its state and is passed the shared
+/// The member coordinates its components. Each component is a struct that owns its state and is passed the shared
 /// `MemberContext`.
 ///
 /// Invariants, checked after each iteration:
 /// 1. Raft's applied index is at most its commit index.
 /// 2. The index in the backend file is at most the backend's index in memory.
-/// 3. Raft's applied index is at most the store's, whose entries are all committed and in the backend.
+/// 3. Raft's applied index is at most the store's. Every entry in the store is committed, and is in the backend.
 package final class Member {
     let context: MemberContext
     var entries = CommittedEntries()
@@ -29,11 +29,11 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
-    /// The auth state that the watches were last sent. It is nil if they must be sent the state even if it is
-    /// unchanged.
+    /// The auth revision and setting that were last reported to the watches. If it is nil, they are reported again even
+    /// if unchanged.
     var accessOfWatches: (revision: UInt64, isEnabled: Bool)?
-    /// Whether a request was dispatched after this iteration had made its proposals, so the next iteration is due at
-    /// once.
+    /// Whether a request was dispatched too late to be proposed in this iteration of the loop. The next iteration is
+    /// then due at once.
     var hasLateRequests: Bool = false
     private var hasRecordedAuthentication: Bool = false
     var admission: AdmissionQueues
@@ -92,37 +92,36 @@ package final class Member {
         let appliedBefore = context.node.applied
         if context.failure == nil {
             let hasCaughtUp = catchUpRaftClock()
-            // 1. Handle client requests, messages from peers and completed work.
+            // Handle client requests, messages from peers, and work that other threads have completed.
             ranges.beginIteration()
             hasLateRequests = false
             limitBacklog()
             releaseHeld(in: state)
             acceptAwaitingTokens()
             for event in events { handle(event, &output) }
-            // 2. Advance raft's clock.
             let hasTicked = advanceRaftClock() || hasCaughtUp
             campaignEarly()
             versions.update(context)
-            // 3. Hand the queued proposals to raft.
+            // Hand the queued proposals to raft.
             releaseChanges()
             messages.proposalsAwaitingLeader.submit(context)
             context.proposeQueued()
             reconfiguration.submitWaiting(context)
             leases.proposeDue(waitingReads: rounds.count, context)
             rounds.begin(context)
-            // 4. Run raft: send messages, hand out WAL work and apply committed entries.
+            // Run raft: send messages, hand out WAL work and apply committed entries.
             runRaft(&output)
             leases.followLeadership(context)
             if let work = rounds.takeWrite(context) { output.log.append(work) }
             context.startup.applied(
                 context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))
-            // 5. Answer the waiting reads, expire deadlines and publish events.
+            // Answer the waiting reads, expire deadlines and publish watch events.
             answerConfirmedReads()
             if hasTicked { runTick(&output) }
             transfers.finish(context)
             pace.note(context.applier.store.counters)
             publishEvents()
-            // 6. Run a slice of the background work.
+            // Run a limited amount of background work, such as compaction and long reads.
             runBackgroundWork(&output)
             integrity.compareChecksums(context)
             refuseClientsInQuarantine()
@@ -155,8 +154,8 @@ package final class Member {
             integrity.checkForDamage(context, known: reason)
         case .scrubbed(let isComplete):
             scrub.stepEnded(isComplete: isComplete, context)
-            // Compare the data with the peers' after each scrub. In a cluster with few writes, the apply checksums
-            // would take a long time to show a difference.
+            // Compare the data with the peers' after each full check of the backend file. Members also compare
+            // checksums of what they apply, but with few writes those take long to show a difference.
             if isComplete { contact.requestComparison(context) }
         case .copied(let copy): snapshots.databaseCopied(copy, context)
         case .copiedForClient(let order, let copy): commits.copied(copy, for: order, context)
@@ -246,8 +245,8 @@ package final class Member {
         compaction.proposeDue(context)
         reserve?.tick(context)
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
-        // A database fetched from another member is a little older than this member's state, so the log must keep the
-        // entries in between.
+        // A member with bad data may fetch a peer's database. That database is a little older than this member's state,
+        // so the log must keep the entries in between.
         let awaitsDatabase =
             context.quarantine != nil && context.configuration.resyncsCorruptMember
             && !context.configuration.has(.trimBehindFetchedDatabase)
@@ -256,7 +255,8 @@ package final class Member {
     }
 
     private func runBackgroundWork(_ output: inout MemberOutput) {
-        // Compaction waits for the publication of events, which still needs the rows of unpublished changes.
+        // Compaction waits until all watch events are published, because they are read from the history that it
+        // removes.
         if !hasUnpublishedEvents {
             compaction.removeHistory(
                 behind: &ranges, at: pace, isAwaited: defragmentation.isRequested, isUrgent: space.isScarce(context),
@@ -306,8 +306,8 @@ package final class Member {
         assert(
             !output.peers.messages.contains { $0.type == .snapshot }, "a snapshot would arrive without its database")
         messages.reduce(&output.peers.messages, at: context.now)
-        // The leader compares its own delays with those of its followers, so a follower that has delays sets a timer
-        // for every tick in order to measure them.
+        // A follower normally sets no timer for some ticks. A follower with slow syncs or CPU waits sets one for every
+        // tick, so that it can measure its delays. The leader compares them with its own.
         let delay: Duration = context.health.own.delay
         let isPunctual: Bool = delay + delay < context.configuration.heartbeatInterval
         ticks.plan(heartbeat: isPunctual ? messages.lastHeartbeat : nil, at: context.now)
@@ -345,8 +345,8 @@ package final class Member {
 
     // MARK: - Backend
 
-    /// Whether a snapshot or a trim may drop log entries now. Neither may delay the start or drop entries that are
-    /// still needed.
+    /// Whether log entries may be dropped from memory now, with or without a snapshot. Dropping them must not delay
+    /// start-up, or lose entries that are still needed.
     private var mayShortenLog: Bool {
         versions.isPublished && !snapshots.isTaking && !snapshots.isReceiving && !integrity.state.resync.holdsLog
             && entries.isEmpty
@@ -366,8 +366,8 @@ package final class Member {
         let isDue = commits.isDue(
             entryBytes: entries.bytesSinceFreeze, isUrgent: defragmentation.awaitsCommit || space.isScarce(context),
             context)
-        // Release a held batch on every path. Its entries become durable before a leader's snapshot does, so the batch
-        // goes to the file that the snapshot will replace.
+        // On every return, pass on a backend batch that was waiting for the WAL. Its entries become durable before any
+        // later snapshot from a leader, so the batch goes to the file that such a snapshot will replace.
         defer { commits.release(into: &output, context) }
         // A commit to a file that is about to be replaced would be lost.
         guard !snapshots.isInstalling, !integrity.state.resync.isReplacingDatabase else { return }
@@ -385,19 +385,19 @@ package final class Member {
     /// Returns, for a clean shutdown, the data that the WAL and the backend file do not hold yet.
     ///
     /// The caller must make the whole WAL durable before it writes the commit. After ``backendCommitted(_:)`` a further
-    /// call may return another commit. No iteration may follow.
+    /// call may return another commit. `iterate` must not be called again.
     package func lastWork() -> (log: WALWork?, commit: CommitBatch?) {
         finishWrite()
         return (context.node.releaseHeldState(), commits.takeHeld() ?? context.applier.backend.freeze())
     }
 
-    /// Records that the backend thread has written a batch after the last iteration.
+    /// Records that the backend thread has committed a batch during shutdown, after the last call of `iterate`.
     package func backendCommitted(_ completion: BackendCompletion) {
         commits.committed(completion, context)
         compaction.committed(context)
     }
 
-    /// Records the duration of an iteration that applied entries, as measured by the driver, and warns if it was slow.
+    /// Records how long a call of `iterate` that applied entries took, and warns if it was slow.
     package func applied(in duration: Duration) {
         commits.schedule.applied(in: duration)
         let applier = context.applier
@@ -436,7 +436,8 @@ package final class Member {
         }
     }
 
-    /// Refuses the waiting clients whose responses would show or depend on the data, if quarantine has just begun.
+    /// If the member has just been quarantined for bad data, refuses the waiting clients whose responses depend on
+    /// those data.
     func refuseClientsInQuarantine() {
         guard integrity.hasEnteredQuarantine else { return }
         integrity.hasEnteredQuarantine = false
@@ -478,7 +479,7 @@ package final class Member {
     }
 }
 
-// The driver, the tests and the simulation inspect the member through these accessors.
+// `MemberLoop`, the tests and the simulation inspect the member through these accessors.
 extension Member {
     package var localID: MemberID { context.localID }
     package var clusterID: ClusterID { context.clusterID }

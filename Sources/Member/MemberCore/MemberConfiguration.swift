@@ -47,28 +47,28 @@ public struct MemberConfiguration: Sendable {
     public var preVote = true
     /// The member's priority for leadership (`--leader-priority`). A leader transfers to a voter with a higher one.
     package var leaderPriority: Int16 = 0
-    /// The number of election timeouts for which a voter must be healthy and caught up before the first priority
-    /// transfer to it. Tests lower it.
+    /// The number of election timeouts for which a voter must be healthy and caught up before it is first given
+    /// leadership for its `--leader-priority`. Tests lower it.
     package var priorityWaitTimeouts: Int = 10
 
     /// The number of applied entries between two snapshots on disk (`--snapshot-count`).
     public var snapshotCount: UInt64 = 10_000
     /// The number of entries before a snapshot that stay in memory for slow followers (`--snapshot-catchup-entries`).
     public var snapshotCatchUpEntries: UInt64 = 5000
-    /// The bytes of applied entries that trigger a snapshot before ``snapshotCount`` is reached. At most as many bytes
-    /// stay in memory for followers after the snapshot. Tests lower it.
+    /// The bytes of applied entries that trigger a snapshot before ``snapshotCount`` is reached. This also limits the
+    /// entries that stay in memory for followers after a snapshot. Tests lower it.
     package var snapshotLogBytes = 128 << 20
     /// The bytes of applied entries that stay in memory even if no follower is known to need them. Tests lower it.
     package var keptLogBytes = 32 << 20
-    /// The bytes of entries that may wait for the WAL's disk while the member still applies entries and asks the leader
-    /// for more. Tests lower it.
+    /// The limit on the bytes of entries that are not durable in the WAL yet. Below it, the member keeps applying
+    /// entries and asking the leader for more. Tests lower it.
     package var logBacklogBytes = 64 << 20
     /// The bytes of changes that may accumulate in memory while a commit of the backend is running.
     var backendBacklogBytes: Int { 2 * logBacklogBytes }
     /// The maximum bytes of entries in one message to a follower, unless it has a single entry. Tests lower it.
     package var appendMessageBytes: UInt64 = 1 << 20
-    /// The work that a client's read (`readSlice`) or the reads of an entry (`applySlice`) may do before they yield to
-    /// other work, in units of `ReadBudget`. Tests lower both.
+    /// How much a client's read (`readSlice`) or the reads in log entries (`applySlice`) may do before they yield to
+    /// other work. `ReadBudget` counts this in keys and rows. Tests lower both.
     package var readSlice = KeyValueStore.readSlice
     package var applySlice = MemberLimits.readsPerIteration
     /// The number of expired leases whose revocation may be in flight at once, or nil for the lessor's default.
@@ -79,12 +79,12 @@ public struct MemberConfiguration: Sendable {
     package var memoryBytes: Int = 4 << 30
     /// The memory budget for clients (`--client-memory-bytes`). The limit for unfinished responses is derived from it.
     package var clientMemoryBytes: Int = ClientLimits.defaultBudget
-    /// The minimum number of rows in the backend file for which a range is answered with a `RangePlan`, or nil if the
-    /// sinks accept no plans.
+    /// A range that needs at least this many rows from the backend file is read on another thread, as a `RangePlan`. If
+    /// it is nil, the member reads all ranges itself.
     package var plannedRangeRows: Int?
     /// Whether to treat every row as missing from the page cache. Tests set it, because their disks are in memory.
     package var fetchesAllRows: Bool = false
-    /// The write budget: the bytes of writes that may be in flight; see ``WriteBudget``. Tests lower it.
+    /// The bytes of client writes that may be proposed but not yet applied; see ``WriteBudget``. Tests lower it.
     package var writeBudgetBytes: Int = 2 << 20
     /// The numbers of WAL files and snapshot files to keep (`--max-wals`, `--max-snapshots`); 0 keeps all.
     public var maxWALs = 5
@@ -94,28 +94,29 @@ public struct MemberConfiguration: Sendable {
     public var quotaBytes: Int64? = 2_147_483_648
     /// Whether writers whose data do not grow may keep writing above the quota (`--quota-policy=reserve`).
     package var hasReserve: Bool = false
-    /// The minimum size of the quota reserve. It is large enough for its shares to hold all writes that the members
-    /// have in flight when they reach the quota. Tests lower it.
+    /// The minimum extra space that `--quota-policy=reserve` allows above the quota. Each writer gets a share of it,
+    /// and the shares must hold all writes that are in flight when the quota is reached. Tests lower it.
     package var smallestReserve: Int64 = 64 << 20
-    /// The span of history that an early compaction keeps, so that kube-apiserver's watches can resume when a member
-    /// restarts. Tests shorten it.
+    /// The span of history that is kept when a nearly full store is compacted early. It lets kube-apiserver's watches
+    /// resume when a member restarts. Tests shorten it.
     package var shortestHistory: Duration = .seconds(10)
-    /// How long applied changes wait for their checkpoint once a checkpoint is needed.
+    /// How long applied changes wait for a commit to the backend file once that commit is needed.
     public var backendBatchInterval: Duration = .milliseconds(100)
-    /// A checkpoint is needed when the oldest unwritten change has this age (`--backend-batch-interval`), or when
-    /// `checkpointBytes` have accumulated. The default lets the checkpoint finish within a second, because a copy of
-    /// the file serves as a backup.
+    /// A checkpoint, which commits applied changes to the backend file, is needed when the oldest unwritten change has
+    /// this age (`--backend-batch-interval`). It is also needed when `checkpointBytes` have accumulated. The default
+    /// gets changes into the file within a second, because a copy of the file serves as a backup.
     package var checkpointAge: Duration = .milliseconds(800)
     package var checkpointBytes: Int = 4 << 20
-    /// The maximum number of applied changes that wait for a checkpoint (`--backend-batch-limit`).
+    /// The maximum number of applied changes that wait for a commit to the backend file (`--backend-batch-limit`).
     public var backendBatchLimit = 10_000
     /// `--max-request-bytes`: the largest encoded raft request.
     public var maxRequestBytes = 1_572_864
-    /// The time to apply entries above which the member logs a warning (`--warning-apply-duration`).
+    /// The member logs a warning if applying entries takes longer than this (`--warning-apply-duration`).
     public var warningApplyDuration: Duration = .milliseconds(100)
-    /// A write that takes at least this long gets the duration of each stage with its response.
+    /// If a write takes at least this long, its response reports when the entry was appended, synced and committed.
     public var slowRequest: Duration = .milliseconds(300)
-    /// Whether every response to a write carries the duration of each stage, not only the slow ones.
+    /// Whether the response to every write, and not only to a slow one, reports when the entry was appended, synced and
+    /// committed.
     public var reportsStages = false
     /// `--force-new-cluster`: the member removes all others and continues alone.
     public var forcesNewCluster = false
@@ -139,10 +140,10 @@ public struct MemberConfiguration: Sendable {
     public var downgradeCheckInterval: Duration? = .seconds(5)
     /// `--auto-compaction-mode` and `--auto-compaction-retention`: how much history is kept; nil for all.
     public var historyRetention: HistoryRetention?
-    /// The number of keys and rows that a compaction processes in one slice, during which requests wait
-    /// (`--compaction-batch-limit`).
+    /// The number of keys and rows that a compaction processes in one batch (`--compaction-batch-limit`). Requests wait
+    /// while a batch runs.
     public var compactionSlice = KeyValueStore.compactionSlice
-    /// The pause between two slices of a compaction, in which requests are served (`--compaction-sleep-interval`).
+    /// The pause between two batches of a compaction, in which requests are served (`--compaction-sleep-interval`).
     public var compactionPause: Duration = .milliseconds(1)
     /// `--corrupt-check-time`: how often the leader compares all members' data; nil for never.
     public var corruptionCheckInterval: Duration?
@@ -153,8 +154,8 @@ public struct MemberConfiguration: Sendable {
     package var scrubInterval: Duration? = .seconds(24 * 3600)
     /// `--resync-corrupt-member`: whether a member whose data are proven to differ copies another member's database.
     public var resyncsCorruptMember = false
-    /// Whether a member is quarantined when a majority has different apply checksums (`--quarantine-by-rolling-hash`).
-    /// If false, such a difference only triggers a comparison of its rows.
+    /// Whether a member stops serving clients when the rolling hash of its applied writes differs from a majority's
+    /// (`--quarantine-by-rolling-hash`). If false, such a difference only triggers a full comparison of the data.
     public var quarantinesByRollingHash = true
     /// `--compare-on-contact`: whether a member compares its data with the others' when a peer connects.
     public var comparesOnContact = true
@@ -222,8 +223,8 @@ public struct MemberConfiguration: Sendable {
         return (nanoseconds + 999_999_999) / 1_000_000_000
     }
 
-    /// Returns how long a voter must be healthy and caught up before a priority transfer to it. Each earlier attempt
-    /// doubles the wait, up to seven times.
+    /// Returns how long a voter must be healthy and caught up before it is given leadership for its priority. Each
+    /// earlier attempt doubles the wait, up to seven times.
     func priorityWait(after attempts: Int) -> Duration { electionTimeout * (priorityWaitTimeouts << min(attempts, 7)) }
 
     /// The timeout of a request: 5 s and two election timeouts.
@@ -266,49 +267,51 @@ public struct InitialMember: Sendable, Equatable {
     }
 }
 
-/// The sizes and times of a member's own work. The limits for its clients' requests are in `ClientLimits`.
+/// The size and time limits of a member's internal work. The limits for its clients' requests are in `ClientLimits`.
 public enum MemberLimits {
-    /// The bytes of leaf pages that one step of a scrub reads from disk. A commit may have to wait for one step.
+    /// The bytes of leaf pages that the background check of the backend file reads in one step. A commit may have to
+    /// wait for one step.
     package static let scrubStepBytes: Int = 64 << 10
-    /// The maximum number of keys and rows that a compaction processes in one iteration, whatever
-    /// `--compaction-batch-limit` says. They take a few milliseconds, during which the member sends no heartbeats.
+    /// The maximum number of keys and rows that a compaction processes without a pause, whatever
+    /// `--compaction-batch-limit` says. That many take a few milliseconds, during which the member sends no heartbeats.
     public static let compactionSlice = 10_000
     /// How long a watch creation or a lease renewal waits at a member that cannot serve it yet. After that its stream
     /// ends, and the client opens a new one.
     public static let streamHold: Duration = .seconds(60)
-    /// How long a read that runs in slices may take, unless its client sets an earlier deadline.
+    /// How long a read of many keys may take, unless its client sets an earlier deadline.
     public static let longestRead: Duration = .seconds(300)
     /// The longest deadline that a client may set for a change of the membership or a leadership transfer.
     public static let membershipWait: Duration = .seconds(60)
     /// The maximum bytes of proposals that are in the log but not yet committed.
     public static let uncommittedLogBytes: UInt64 = 256 << 20
-    /// The maximum bytes of entries that a leader sends to a follower beyond those that the follower has acknowledged
-    /// or has in memory.
+    /// The maximum bytes of entries in flight from a leader to one follower. Entries that the follower has
+    /// acknowledged, or has reported as received in memory, do not count.
     package static let inflightBytes: UInt64 = 64 << 20
     /// The maximum bytes of committed entries that are applied in one batch.
     public static let appliedBytesPerReady: UInt64 = 64 << 20
     /// The NOSPACE alarm is cleared when live bytes have fallen to this percentage of the quota.
     public static let clearedQuotaPercent: Int64 = 90
-    /// From this percentage of the quota on, space counts as scarce.
+    /// Space counts as scarce when usage reaches this percentage of the quota.
     package static let scarceQuotaPercent: Int64 = 80
-    /// A reader is logged once it keeps this many bytes of the backend file from being reused.
+    /// A long-running read is logged once it keeps this many bytes of the backend file from being reused.
     public static let reportedReaderBytes: Int64 = 256 << 20
     /// The minimum interval between two warnings about readers that keep pages from being reused.
     public static let readerReportInterval: Duration = .seconds(30)
     /// How long a new commit index waits for entries with which it can be written to the WAL. The wait is bounded
     /// because a member that starts without a quorum applies only what its WAL records as committed.
     package static let heldCommitIndexDuration: Duration = .milliseconds(500)
-    /// The read budget of one iteration, in units of `ReadBudget`: about 10 ms of work. Clients' reads and applied
-    /// entries each get this much. Longer reads continue in later iterations.
+    /// The keys and rows, as `ReadBudget` counts them, that may be read in one iteration of the member's loop: about 10
+    /// ms of work. Clients' reads and applied entries each get this much. Longer reads continue in later iterations.
     public static let readsPerIteration = 10_000
-    /// How long a compaction waits for a response that is sent in parts before it revokes that response's pin. If the
-    /// rest of the response does not fit into memory, the pin stays until the client has been idle for this long.
+    /// How long a compaction waits for a large response that still needs the old history. After that the server buffers
+    /// the rest of the response in memory. If it does not fit, the compaction waits until the client has been idle for
+    /// this long.
     package static let pinDuration: Duration = .seconds(300)
-    /// The shorter idle timeout for a response with a revoked pin, which applies while a client waits for the
-    /// compaction or for a defragmentation.
+    /// How long a client may stall a large response that blocks a compaction, while another client waits for that
+    /// compaction or for a defragmentation. It replaces the longer `pinDuration`.
     package static let awaitedPinDuration: Duration = .seconds(30)
-    /// The time that a sink has, once a response's pin is revoked, to begin buffering the rest of the response, and
-    /// then to request each further part.
+    /// When a large response blocks a compaction, its event loop is asked to buffer the rest. The loop has this long to
+    /// begin, and then to request each further part.
     package static let pinRevocationTimeout: Duration = .seconds(2)
     /// The maximum number of ranges that other threads read at once. The member reads any further ranges itself.
     package static let rangePlans: Int = 64

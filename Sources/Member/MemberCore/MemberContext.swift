@@ -9,8 +9,8 @@ internal import Platform
 internal import RaftCore
 internal import SwiftProtobuf
 
-/// What the parts of a member share: its identity, the time of the iteration, raft, the applied state, and the output
-/// of the iteration. Functions of the parts take it as `context`; no part stores it.
+/// The state that a member's components share: its identity, the current time, raft, the applied state and the pending
+/// output. Their functions take it as `context`; no component stores it.
 final class MemberContext {
     let configuration: MemberConfiguration
     let localID: MemberID
@@ -29,7 +29,8 @@ final class MemberContext {
     var applier: Applier
     /// The last entry that `applier` has applied. Raft's own applied index follows in batches.
     var appliedIndex: LogIndex
-    /// The reason why the member serves no clients, or nil outside quarantine. The backend stores it too.
+    /// The reason why the member's data cannot be trusted, so that it serves no clients, or nil if they can. The
+    /// backend stores it too.
     var quarantine: Quarantine?
     var peers: PeerRecords
     var health = ClusterHealth()
@@ -83,14 +84,16 @@ final class MemberContext {
         lines.append(LogLine(level, message, fields))
     }
 
-    /// Stops the member after this iteration. If it is called several times, the first error is kept.
+    /// Stops the member at the end of the current iteration of its loop. If it is called several times, the first error
+    /// is kept.
     func fail(_ error: MemberError) {
         assert(error.kind != .noSpace, "a full disk ends no member")
         if failure == nil { failure = error }
     }
 }
 
-/// The time of an iteration. The member has no clock: time comes with each iteration.
+/// The current time as a member sees it. The member reads no clock; its caller passes the time with each call of
+/// `iterate`.
 struct IterationTime {
     private(set) var now: Instant
     /// The deadline of a request that arrives now and sets no earlier one.
@@ -164,9 +167,8 @@ extension MemberContext {
         return header
     }
 
-    /// The member list for responses about the cluster. This member may serve before it has published its attributes,
-    /// but is listed with its client URLs even then: etcd's Go client uses those URLs as its endpoints, and never
-    /// recovers from an empty list.
+    /// The member list for responses about the cluster. This member is listed with its client URLs even before it has
+    /// published them. etcd's Go client uses those URLs as its endpoints, and never recovers from an empty list.
     var listedMembers: [Etcdserverpb_Member] {
         applier.cluster.members.map { member in
             var entry = member.message

@@ -3,17 +3,18 @@ package import MartletBackend
 internal import Platform
 internal import RaftCore
 
-/// An input of a member; only the passing of time is not an event. `MemberLoop` and the simulator deliver the same
-/// values, so neither can reach a state that the other cannot.
+/// An input to a member. Every input except the passing of time is an event. The production loop and the simulator
+/// deliver the same events, so both can reach the same states.
 package enum MemberEvent: Sendable {
     case requests([ClientRequest], sink: SinkID)
     /// The WAL thread has finished work.
     case logged(WALCompletion)
     /// The backend thread has committed a batch.
     case committed(BackendCompletion)
-    /// A damaged page makes the backend commit impossible for good. Its changes stay in the WAL and in memory.
+    /// The running backend commit can never finish, because it needs a damaged page. Its changes stay in the WAL and in
+    /// memory.
     case commitAbandoned(reason: String)
-    /// The backend thread has taken a step of the scrub, which may have been the last of its pass.
+    /// The backend thread has finished a step of verifying the file's pages. `isComplete` is true after the last step.
     case scrubbed(isComplete: Bool)
     /// The network has received something from the other members, or has news about them.
     case peer(PeerReport)
@@ -27,7 +28,7 @@ package enum MemberEvent: Sendable {
     case installed(InstalledSnapshot)
     /// The backend thread has replaced the member's database with another member's, or has refused to.
     case replaced(ReplacedDatabase)
-    /// The rows of the last ``RowFetch`` are in memory.
+    /// The rows that the last ``RowFetch`` asked for have been loaded from disk into memory.
     case rowsFetched
     /// The process is shutting down, so the member should transfer its leadership.
     case leave

@@ -7,8 +7,8 @@ internal import MartletMembership
 /// Each case is a bug that this or another implementation once had. In a release build `MemberConfiguration.has(_:)` is
 /// the constant false.
 package enum MemberFault: String, Sendable, CaseIterable {
-    /// The member records its own snapshot in the WAL after a leader's newer one, and takes the last record for the
-    /// newest.
+    /// The member writes its own snapshot record to the WAL after a leader's newer one, and then assumes that the last
+    /// record is the newest.
     case recordOlderSnapshotLast
     /// The member stops when a second snapshot from a leader is durable before the first is installed.
     case installOneSnapshotOnly
@@ -27,8 +27,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case revokeAsFormerLeader
     /// The leader extends a lease only once a read index has confirmed the renewal, and lets it expire meanwhile.
     case extendAfterReadIndex
-    /// The member uses its own election timeout as both the leader lease's validity and the grace period, although
-    /// other members have different timeouts.
+    /// The member ignores that other members may have different election timeouts. It uses its own both for how long it
+    /// trusts its leadership and for how much it extends client leases as a new leader.
     case assumeEqualTimeouts
     /// A compaction removes history that an unfinished read needs.
     case compactPastReader
@@ -36,15 +36,15 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case installHalfSnapshot
     /// The cluster accepts a new member with the ID of a removed one.
     case reuseRemovedID
-    /// The member checks requests against its own store from the start, even if that store is empty.
+    /// The member checks requests against its own store as soon as it starts, even if that store is empty.
     case serveBeforeState
-    /// The member applies no entry before its own copy is durable.
+    /// The member applies no entry before that entry is durable in its own WAL.
     case waitForOwnDisk
     /// The member commits the backend although the WAL lacks entries that are applied.
     case commitAheadOfLog
     /// The member buffers in memory, without a limit, everything that its disk has not written.
     case bufferWithoutBound
-    /// The member raises the NOSPACE alarm for history that only it still holds.
+    /// The member raises the NOSPACE alarm for compacted history that the other members have already removed.
     case alarmForOwnBacklog
     /// The leader keeps its leadership however slow it is.
     case leadWhileSlow
@@ -56,9 +56,9 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case timeOutDuringOwnSync
     /// The member passes the readiness checks while its WAL hangs.
     case readyWithHangingLog
-    /// The member trims the log entries that it needs to bring a fetched database up to date.
+    /// The member trims the log entries that it needs to bring a database copied from a peer up to date.
     case trimBehindFetchedDatabase
-    /// The member forgets its priority transfers when it stops leading.
+    /// The member forgets its earlier transfers for `--leader-priority`, and so their backoff, when it stops leading.
     case forgetTransfers
     /// The leader drops the proposals that followers forward during a leadership transfer.
     case dropForwardedProposals
@@ -66,10 +66,10 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case applyChangeBeforeSync
     /// The member stops as soon as its own removal is committed, although the remaining member may not know that.
     case leaveBeforeOthersKnow
-    /// A compaction gets only one slice after each pause, however much is written meanwhile.
+    /// A compaction removes only one batch after each pause, however much is written meanwhile.
     case compactWithoutPace
 
-    /// The fault to inject into the applier, or nil if this fault does not concern the applier.
+    /// The matching fault for the `Applier`, which applies committed entries, or nil if this fault does not concern it.
     package var inApplier: ApplyFault? {
         switch self {
         case .storeIndexLate: .storeIndexLate

@@ -4,7 +4,7 @@ package import MartletIntegrity
 package import Platform
 package import RaftCore
 
-/// The output of one iteration of a member, processed in the order of the fields.
+/// The work that one call of `Member.iterate` asks its caller to do, in the order of the fields.
 package struct MemberOutput {
     /// The messages and other work for the peers. They are sent before the WAL is written.
     package var peers = PeerWork()
@@ -14,7 +14,7 @@ package struct MemberOutput {
     package var commit: CommitBatch?
     /// The copies of the backend file that the backend thread is to make for clients.
     package var copies: [BackendCopyOrder] = []
-    /// Whether the backend thread is to copy its file for peers after the commit.
+    /// Whether the backend thread is to copy its file, after any commit, to send it to peers as a snapshot.
     package var copiesDatabase = false
     /// Whether the backend thread is to run the next step of a defragmentation after the commit.
     package var defragments = false
@@ -22,19 +22,20 @@ package struct MemberOutput {
     package var install: Snapshot?
     /// Another member's database, which the backend thread is to install in place of this member's.
     package var replace: FetchedDatabase?
-    /// The paths of fetched databases and marker files that the backend thread is to remove.
+    /// The paths of files that the backend thread is to remove: unused databases from peers, and obsolete marker files.
     package var unwantedFiles: [String] = []
-    /// The paths of the empty marker files that the backend thread is to create.
+    /// The paths of empty files that the backend thread is to create. Each records a fact across restarts, such as
+    /// damage to the backend file.
     package var markers: [String] = []
-    /// Whether the backend thread is to run the next step of the scrub.
+    /// Whether the backend thread is to run the next step of verifying all pages of its file.
     package var scrubs: Bool = false
     /// The rows that the prefetch thread is to bring into memory.
     package var fetch: RowFetch?
-    /// The response batches to deliver to the sinks, in order.
+    /// The batches of responses to deliver, in order, each with the event loop that receives it.
     package var responses: [(sink: SinkID, batch: ResponseBatch)] = []
     package var statistics: [(reply: @Sendable (MemberStatistics) -> Void, value: MemberStatistics)] = []
     package var lines: [LogLine] = []
-    /// Whether the member has just published its attributes, so that clients may be served.
+    /// Whether the member has just published its name and client URLs, so that clients may be served.
     package var becameReady = false
     /// Whether the member may be stopped, because it has transferred leadership or there is no other voter.
     package var hasLeft = false

@@ -4,8 +4,8 @@ internal import MartletMVCC
 /// The set of conditions that currently limit what a member can serve. `admission(of:)` uses it to decide whether a
 /// client's request is served, held or refused; ``Condition/admission(of:requiresLeader:)`` is the table of rules.
 public struct MemberState: Sendable, Equatable {
-    /// One reason why a member may not serve some requests. Several conditions can hold at once; the first one, in the
-    /// order of the cases, that holds or refuses a request decides.
+    /// One reason why a member may not serve some requests. Several can apply at once. They are checked in the order of
+    /// the cases, and the first that delays or refuses a request decides.
     package enum Condition: UInt16, Sendable, CaseIterable {
         /// The process is about to end.
         case stopping
@@ -21,11 +21,12 @@ public struct MemberState: Sendable, Equatable {
         case joining
         /// The member had the cluster's state in an earlier run, and has not caught up since its start.
         case returning
-        /// The member's data are wrong.
+        /// The member's data differ from a quorum's, or its backend file is damaged.
         case quarantined
         /// The disk hangs or is full, and the backlog that waits for it in memory is near its limit.
         case diskStalled
-        /// The WAL hangs or is full, so the member counts for no quorum. It still serves what the others commit.
+        /// The WAL hangs or is full, so the member cannot contribute to a quorum. It still serves what the others
+        /// commit.
         case logStalled
         case learner
         /// A leader's snapshot is about to replace the store, which is far behind.
@@ -67,15 +68,15 @@ public struct MemberState: Sendable, Equatable {
 
     package func admission(of request: ClientRequest) -> Admission {
         let kind: RequestKind = RequestKind(request)
-        // Requests from peers bypass the table: peers compare hashes before they serve, and they forward requests to a
-        // leader that is about to stop.
+        // Requests from peers bypass the rules for clients. Peers compare hashes before they serve, and they forward
+        // requests to a leader that is about to stop.
         if request.isFromPeer {
             // A leader lets leases expire in every state, so it must renew them in every state.
             if request.body.isRenewal { return .serve }
             return contains(.quarantined) ? Condition.quarantined.admission(of: kind, requiresLeader: false) : .serve
         }
-        // A unary response that has begun was admitted as a whole, so its later parts fail only if the rows may be
-        // wrong.
+        // A large unary response is sent in parts, and was admitted with the first. Its later parts fail only if this
+        // member's data may be wrong.
         if case .rangePart(let cursor) = request.body, cursor.left != nil, !contains(.quarantined) { return .serve }
         // As in etcd, the error for a learner takes precedence over the error for a missing leader.
         if isServingLearner, case .refuse(let error) = Condition.learner.admission(of: kind, requiresLeader: false) {
@@ -92,17 +93,17 @@ public struct MemberState: Sendable, Equatable {
         return .serve
     }
 
-    /// Returns whether the request lists the alarms. `etcdctl endpoint health` sends a read and this call, which in
-    /// etcd needs the member's own WAL.
+    /// Returns whether the request lists the alarms. `etcdctl endpoint health` sends this call after a read, and in
+    /// etcd it succeeds only if the member's own WAL works.
     private static func listsAlarms(_ body: ClientRequest.Body) -> Bool {
         if case .alarm(let bytes) = body { (try? AlarmCommand(bytes))?.action == .get } else { false }
     }
 
-    /// Refuses a request in such a way that etcd's Go client retries it at another member. Only reads can be given the
-    /// real reason.
+    /// Refuses a request in such a way that etcd's Go client retries it at another member. Only a read gets `reason` as
+    /// its error; other requests get the generic error that the client retries.
     private static func sendAway(_ body: ClientRequest.Body, for reason: EtcdError) -> Admission {
         switch body {
-        // Renewals are still served: the leader does the work, and the client may know no other member.
+        // Lease renewals are still served: the leader does the work, and the client may know no other member.
         case .lease where body.isRenewal: .serve
         case .range, .rangeStream, .rangePart, .probe, .watch, .snapshot: .refuse(reason)
         default: .refuse(.retryElsewhere)
@@ -131,14 +132,14 @@ extension MemberState.Condition {
 
         // The readiness probe waits for a read index, so it succeeds only once the member has caught up.
         case (.replaying, .readiness), (.founding, .readiness), (.joining, .readiness): .serve
-        // The store lacks keys, and may lack the entry that has turned authentication on.
+        // The store is incomplete: it lacks keys, and may lack the entry that has turned authentication on.
         case (.replaying, _), (.founding, _), (.joining, _): .hold
 
-        // The store may lack changes that the member has acknowledged before it was killed.
+        // After a restart, the store may lack changes that the member acknowledged before it was killed.
         case (.returning, .readiness), (.returning, .status): .serve
         case (.returning, _): .hold
 
-        // An operator needs status and administrative calls to find and replace a quarantined member.
+        // An operator needs status and administrative calls to find and replace a member with bad data.
         case (.quarantined, .status), (.quarantined, .administration): .serve
         case (.quarantined, .readiness), (.quarantined, .serializableRange), (.quarantined, .otherStaleRead),
             (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
@@ -156,8 +157,8 @@ extension MemberState.Condition {
         case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):
             .refuse(.notSupportedForLearner)
 
-        // These requests wait for the new store because their permissions are checked only once, on arrival. Data
-        // requests are checked again after a read index or when they are applied.
+        // These requests wait until the snapshot is installed, because their permissions are checked only on arrival.
+        // Reads and writes need not wait: they are checked again after a read index or when they are applied.
         case (.installingSnapshot, .watch), (.installingSnapshot, .backup), (.installingSnapshot, .administration):
             .hold
         case (.installingSnapshot, .readiness), (.installingSnapshot, .status),
@@ -165,7 +166,8 @@ extension MemberState.Condition {
             (.installingSnapshot, .data):
             .serve
 
-        // On a full disk, `SpaceAlarm` refuses a write later, once its client is authorized, if it needs space.
+        // A full disk refuses nothing here. `SpaceAlarm` refuses the writes that need space, after their clients are
+        // authorized.
         case (.diskFull, _): .serve
         }
     }

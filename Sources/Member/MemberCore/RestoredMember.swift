@@ -3,7 +3,7 @@ package import MartletApply
 package import MartletMembership
 package import RaftCore
 
-/// A member's state as read from disk, before its first iteration.
+/// A member's state as read from disk at start-up.
 package struct RestoredMember {
     package var localID: MemberID
     package var clusterID: ClusterID

@@ -4,13 +4,13 @@ internal import MartletMembership
 
 /// The stage of a member's start-up: how much of the cluster's state it has had since the process started.
 enum Startup {
-    /// The member is still applying the entries that its own WAL records as committed. The WAL's commit index lags, so
-    /// a sole voter, which commits its whole log, replays up to `last`.
+    /// The member is still applying the entries that its own WAL records as committed. That record can lag. A sole
+    /// voter commits its whole log anyway, so it replays up to `last`.
     case replaying(through: LogIndex, last: LogIndex)
     case founding
     case joining
     case returning
-    /// The store has held everything that was committed at some moment after the start.
+    /// At some moment since the start, the store has held every committed entry.
     case caughtUp
 
     var condition: MemberState.Condition? {
@@ -25,7 +25,7 @@ enum Startup {
 
     var isCaughtUp: Bool { if case .caughtUp = self { true } else { false } }
 
-    /// Ends the replay once its last entry is applied.
+    /// Moves on from `replaying` once the entries from the member's own WAL are applied.
     /// - Parameter mayCommit: False if the member cannot store the new term that it needs to commit the rest of its
     ///   log.
     mutating func applied(_ index: LogIndex, _ cluster: RaftCluster, mayCommit: Bool = true) {
@@ -33,9 +33,9 @@ enum Startup {
         let isAlone: Bool = cluster.voters.map(\.id) == [cluster.localID]
         if index < last, mayCommit, isAlone { return }
         guard let local = cluster.local, !local.name.isEmpty else { return self = .joining }
-        // Only the member itself publishes its client URLs, and it does so through the log. So a store that has them
-        // has every entry that was committed before the member first ran. The name of a bootstrapping member, in
-        // contrast, is there from the first entry on.
+        // The client URLs show whether this member has had the cluster's state before. Only the member itself publishes
+        // them, through the log, so a store with them has every entry from before its first run. The name does not show
+        // this, because a bootstrapping member has one from the first entry on.
         self = local.clientURLs.isEmpty ? .founding : isAlone && index >= last ? .caughtUp : .returning
     }
 }

@@ -26,16 +26,16 @@ extension Member {
         return state
     }
 
-    /// Admits, holds or refuses each request of one event.
+    /// Serves, queues or refuses each request in a batch that one event loop has submitted.
     func admit(_ requests: [ClientRequest], from sink: SinkID) {
         let state: MemberState = state
         releaseHeld(in: state)
-        // Many requests are answered at once and join no queue, so the queues are recounted before a request is
-        // refused.
+        // `headroom` is how many more requests may wait. Many requests are answered at once and never wait, so it is
+        // recomputed from the queues before a request is refused.
         var headroom: Int = 0
         for request in requests {
             if headroom <= 0 { headroom = context.configuration.maxWaitingRequests - waitingRequests }
-            // An overload must not make a lease expire, so renewals may use twice the limit.
+            // An overload must not make a lease expire, so lease renewals may use twice the limit on waiting requests.
             let reserve: Int = headroom <= 0 && request.body.isRenewal ? context.configuration.maxWaitingRequests : 0
             guard headroom + reserve > 0 || request.mayExceedLimit(in: state) else {
                 turnAway(request, context.refusal(.requests), from: sink)
@@ -54,8 +54,9 @@ extension Member {
 
     /// Serves, queues, holds or refuses one request, according to `state`.
     /// - Parameters:
-    ///   - limit: The time at which the request stops waiting, if it was held before.
-    ///   - hasTurn: Whether the request is a write that has already waited for the write budget.
+    ///   - limit: The time at which the request stops waiting, if an earlier member state has already made it wait.
+    ///   - hasTurn: Whether the request is a write that has already waited for room under the limit on writes in
+    ///     flight.
     private func admit(
         _ request: consuming ClientRequest, from sink: SinkID, in state: MemberState, heldUntil limit: Instant? = nil,
         hasTurn: Bool = false
@@ -79,7 +80,7 @@ extension Member {
 
     var hasReleasableRequests: Bool { !admission.awaitingState.isEmpty && admission.awaitingState.state != state }
 
-    /// Runs the held requests through admission again if the member's state has changed.
+    /// Decides again on the requests that the member could not serve yet, if its state has changed since.
     func releaseHeld(in state: @autoclosure () -> MemberState) {
         if admission.awaitingState.isEmpty { return }
         let state: MemberState = state()
@@ -100,8 +101,8 @@ extension Member {
         for each in admission.awaitingState.takeAll() { turnAway(each.request, error, from: each.sink) }
     }
 
-    /// Returns the cost of a write of keys or leases that has to wait for the write budget, or nil for any other
-    /// request.
+    /// Returns the cost in bytes of a key or lease write that must queue because too many writes are in flight. Returns
+    /// nil for any other request.
     private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
         let cost: Int
         switch request.body {
@@ -110,8 +111,8 @@ extension Member {
         case .leaseRevoke: cost = WriteBudget.cost(of: 0)
         default: return nil
         }
-        // Even a small write waits behind its client's earlier ones: it may be a lease revocation that releases the
-        // lock under which those were sent.
+        // Even a small write waits behind the same client's earlier writes. It may revoke the lease of a lock that the
+        // client held when it sent them.
         return admission.writeBudget.isSmall(cost) && !isApplyBehind
             && !admission.awaitingBudget.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
     }
@@ -127,16 +128,17 @@ extension Member {
         admission.writeBudget.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
     }
 
-    /// Whether too many committed entries are unapplied. The write budget alone would not bound them, because it
-    /// releases writes that take long.
+    /// Whether too many committed entries are unapplied. The limit on writes in flight does not prevent this, because
+    /// it stops counting a write after a timeout.
     private var isApplyBehind: Bool { context.node.committed - context.node.applied > ClientLimits.unappliedEntries }
 
-    /// Admits the queued writes that now fit into the write budget, and checks each against the member's state again.
+    /// Admits queued writes as far as the limit on writes in flight allows. Each is checked against the member's state
+    /// again.
     func releaseChanges() {
         if admission.awaitingBudget.isEmpty { return }
         let state: MemberState = state
         releaseHeld(in: state)
-        // A member that refuses clients empties the queue at once, without waiting for the budget.
+        // A member that refuses clients empties the queue at once, however many writes are in flight.
         while isWriteBudgetOpen || !state.servesClients, let change = admission.awaitingBudget.takeNext() {
             noteWait(of: change)
             guard change.deadline > context.now else {

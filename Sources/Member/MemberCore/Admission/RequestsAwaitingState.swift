@@ -14,9 +14,10 @@ struct RequestsAwaitingState {
     }
 
     private var held: [Held] = []
-    /// The cancelled calls. They are removed in a batch, so closing a connection with many calls costs one pass.
+    /// The waiting calls that their clients have cancelled. They are removed together, so closing a connection with
+    /// many calls costs one pass over the queue.
     private var cancelled: Set<RequestToken> = []
-    /// The member's state at the time the requests were held.
+    /// The member's state at the time when these requests began to wait.
     private(set) var state: MemberState = .serving
 
     var isEmpty: Bool { held.isEmpty }

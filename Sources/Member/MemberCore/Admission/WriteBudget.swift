@@ -20,7 +20,8 @@ struct WriteBudget {
     /// The separate budget for small writes, so that a flood of large writes does not block them.
     private let smallCapacity: Int
     private var flights: [UInt64: Flight] = [:]
-    /// The cost of the writes in flight, without those that count against the budget for small writes.
+    /// The bytes of the writes that are proposed but not yet applied. Small writes are counted separately, in
+    /// `smallBytes`.
     private(set) var bytes: Int = 0
     private var smallBytes: Int = 0
 
@@ -36,10 +37,10 @@ struct WriteBudget {
     /// - Parameter isAlone: Whether this member is the only voter. It then gets the budget of three members.
     func isOpen(isAlone: Bool) -> Bool { bytes < (isAlone ? 3 * size : size) }
 
-    /// Returns whether a write of this cost fits into the budget for small writes, and so need not wait.
+    /// Returns whether a write of `cost` bytes fits into the separate allowance for small writes, and so need not wait.
     func isSmall(_ cost: Int) -> Bool { cost <= smallCapacity / 8 && smallBytes + cost <= smallCapacity }
 
-    /// Charges a write to the budget when it is proposed.
+    /// Counts a write's bytes as in flight. The member calls this when it proposes the write.
     mutating func begin(_ id: UInt64, bytes count: Int, at now: Instant) {
         let cost: Int = Self.cost(of: count)
         let flight: Flight = Flight(bytes: cost, isSmall: isSmall(cost), since: now)
@@ -47,19 +48,19 @@ struct WriteBudget {
         if flight.isSmall { smallBytes += cost } else { bytes += cost }
     }
 
-    /// Releases the budget that a write holds. Does nothing if this member has no such write in flight.
+    /// Stops counting a write's bytes as in flight. Does nothing if this member has no such write in flight.
     mutating func end(_ id: UInt64) {
         guard let flight = flights.removeValue(forKey: id) else { return }
         if flight.isSmall { smallBytes -= flight.bytes } else { bytes -= flight.bytes }
     }
 
-    /// Releases the writes that have been in flight for `timeout`. They may be lost, and must not block later writes.
-    /// Takes O(writes in flight).
+    /// Stops counting the writes that have been in flight for `timeout`. They may be lost, and must not block later
+    /// writes. Takes O(writes in flight).
     mutating func expire(after timeout: Duration, at now: Instant) {
         for id in flights.filter({ now - $0.value.since >= timeout }).keys { end(id) }
     }
 
-    /// Releases all writes in flight, because they may have been lost with the former leader.
+    /// Stops counting all writes in flight, because they may have been lost with the former leader.
     mutating func leaderChanged() {
         flights = [:]
         bytes = 0

@@ -1,8 +1,9 @@
 internal import Base
 internal import Platform
 
-/// The queue of writes that wait for the write budget (``WriteBudget``). It shares the bytes fairly among clients
-/// (self-clocked fair queueing, Golestani 1994), and keeps the writes of each client in order.
+/// The queue of writes that wait because too many bytes are already proposed and unapplied (``WriteBudget``). It shares
+/// the throughput fairly among clients (self-clocked fair queueing, Golestani 1994), and keeps the writes of each
+/// client in order.
 struct WritesAwaitingBudget {
     struct Change {
         var request: ClientRequest
@@ -14,7 +15,8 @@ struct WritesAwaitingBudget {
     }
 
     private struct Turn: Comparable, Sendable {
-        /// The virtual finish time: the bytes that each waiting client will have been served when this write leaves.
+        /// The write's virtual finish time in fair queueing. It is the number of bytes that each waiting client will
+        /// have been served when this write leaves the queue.
         var finish: Int
         var arrival: Int
 
@@ -26,7 +28,7 @@ struct WritesAwaitingBudget {
     private var slotOfCall: [RequestToken: Int] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
     private var clients: [ClientKey: (changes: Int, lastFinish: Int)] = [:]
-    /// The virtual finish time of the write that left the queue last.
+    /// The fair queue's virtual clock, in bytes. It equals the `finish` of the write that left the queue last.
     private var served: Int = 0
     private var arrivals: Int = 0
     /// No waiting write has a deadline before this time.
@@ -51,7 +53,7 @@ struct WritesAwaitingBudget {
         earliestDeadline = min(earliestDeadline, change.deadline)
     }
 
-    /// Removes and returns the write with the earliest virtual finish time. Takes O(log n).
+    /// Removes and returns the write that is next in the fair order among clients. Takes O(log n).
     mutating func takeNext() -> Change? {
         guard let (slot, turn) = turns.first else { return nil }
         served = turn.finish

@@ -5,12 +5,14 @@ internal import RaftCore
 
 // A committed membership change waits before it is applied, and therefore before it is answered.
 //
-// A member that restarts without the commit index asks a quorum of the former membership for it. After one of two
-// members has been removed, that quorum no longer exists. Two rules prevent this:
+// A member that restarts without the commit index must learn it from a quorum of the membership before the change.
+// After one of two members has been removed, that quorum no longer exists. Two rules keep the remaining member from
+// getting stuck:
 //
 // 1. A voter applies a change only when its own WAL has a durable commit index that covers the change.
-// 2. A voter applies its own removal, and stops, only when another voter has applied the removal and shows that by
-//    refusing its connections. Until then the removed voter serves no clients, but still votes and can lead.
+// 2. A voter applies its own removal, and stops, only after another voter has applied it. The other voter shows this by
+//    refusing the removed one's connections. Until then the removed voter serves no clients, but still votes and can
+//    lead.
 extension Member {
     /// Whether the next committed entry is a change of the membership that may not be applied yet.
     var isMembershipChangeHeld: Bool {
@@ -18,11 +20,11 @@ extension Member {
         return awaitsCommitIndex(of: entry) || awaitsConfirmation(of: entry)
     }
 
-    /// Whether the cluster has committed this member's removal, and the member waits until another voter knows that.
+    /// Whether this member's removal is committed, but the member keeps running until another voter has applied it.
     var isAwaitingOwnRemoval: Bool { context.node.deferredConfChange != nil }
 
-    /// Starts the work that a held membership change waits for: syncing the commit index, or getting a removal
-    /// confirmed. The caller invokes this when raft has nothing more ready.
+    /// Starts what must happen before a committed membership change may be applied: the commit index is synced, and
+    /// another voter confirms this member's own removal. Call this when raft has no further `Ready`.
     func prepareMembershipChange(_ output: inout MemberOutput) {
         guard context.failure == nil, let entry = entries.next, entry.type == .confChange else {
             if isAwaitingOwnRemoval { context.node.deferredConfChange = nil }
@@ -42,7 +44,8 @@ extension Member {
 
     /// Handles a peer's report that this member has been removed from the cluster.
     func removalReported(by peer: MemberID) {
-        // A voter ignores a learner's report, because a learner cannot tell the remaining voters about the commit.
+        // A voter ignores a learner's report of its removal. The remaining voters must learn that the removal is
+        // committed, and a learner cannot tell them.
         let isVoter: Bool = context.confState.voters.contains(context.localID)
         if isVoter, context.applier.cluster[peer]?.isLearner == true { return }
         reconfiguration.leave(context)
@@ -52,17 +55,18 @@ extension Member {
         guard entry.index > context.node.securedCommit, !reconfiguration.isRemoved,
             !context.configuration.has(.applyChangeBeforeSync)
         else { return false }
-        // A learner need not wait: no quorum depends on it, and an agent uses it as soon as its promotion is answered.
+        // A learner applies the change without waiting for its WAL. No quorum depends on it, and an automated caller
+        // uses it as soon as its promotion is answered.
         guard context.confState.voters.contains(context.localID) else { return false }
-        // A member whose WAL hangs need not wait if there are more than two voters: the others form a quorum, and it
-        // serves what they commit.
+        // With more than two voters, a member whose WAL hangs applies the change without a sync. The others form a
+        // quorum, and this member serves what they commit.
         return !health.isLogStalled || context.confState.voters.count <= 2
     }
 
     private func awaitsConfirmation(of entry: Entry) -> Bool {
         let voters: [MemberID] = context.confState.voters
-        // `--force-new-cluster` removes the other members after this entry, so none would be left to confirm the
-        // removal.
+        // `--force-new-cluster` removes the other members after this entry, so none would be left to confirm this
+        // member's removal.
         guard !reconfiguration.isRemoved, voters.count > 1, voters.contains(context.localID),
             !(context.configuration.forcesNewCluster && !context.startup.isCaughtUp),
             !context.configuration.has(.leaveBeforeOthersKnow),

@@ -1,7 +1,7 @@
 internal import Base
 internal import Platform
 
-/// Data about the other members that are not in the log: since when they have been reachable, and their versions.
+/// What this member knows about its peers from outside the raft log: since when each is reachable, and its version.
 struct PeerRecords {
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.

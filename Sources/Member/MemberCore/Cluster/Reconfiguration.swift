@@ -17,21 +17,22 @@ struct Reconfiguration {
     /// A learner may be promoted when it has this fraction of the leader's log.
     private static let readyFraction = 0.9
 
-    /// The changes that are not proposed yet, in arrival order. Their IDs are already registered as pending proposals.
+    /// The membership changes that raft has not accepted yet, in arrival order. Their clients already wait in
+    /// `Proposals.awaitingApply`.
     private var waiting: [ConfChange] = []
-    /// The ID of the change that was last taken from `waiting`. Raft drops any further change until this one is
+    /// The ID of the queued membership change that was proposed last. Raft drops any further change until this one is
     /// applied.
     private var proposed: UInt64?
-    /// The promotions to forward to the leader, as keys of `forwarded`.
+    /// The learner promotions that have yet to be sent to the leader. Each number is a key of `forwarded`.
     private var promotions: [UInt64] = []
-    /// The promotions that did not reach a leader. As in etcd they are forwarded again, at the next tick.
+    /// The learner promotions that did not reach a leader. As in etcd, they are retried; this happens at the next tick.
     private var failedPromotions: [UInt64] = []
     /// The clients that wait for the leader's decision on a promotion, by the promotion's number.
     private var forwarded: [UInt64: (address: RequestToken, deadline: Instant, learner: MemberID, token: String?)] = [:]
     /// Whether this member has been removed from the cluster.
     private(set) var isRemoved = false
 
-    /// The number of clients that wait for a forwarded promotion. They are not among the pending proposals.
+    /// The number of clients that wait for the leader to promote a learner. `Proposals` does not count these clients.
     var forwardedCount: Int { forwarded.count }
 
     // MARK: 1. Requests
@@ -91,7 +92,8 @@ struct Reconfiguration {
     ) {
         let number = context.ids.next()
         assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
-        // The token is forwarded in a header only if this member has verified it, that is, with authentication on.
+        // The client's auth token goes to the leader in a header. It is sent only with authentication on, because only
+        // then has this member verified it.
         forwarded[number] = (address, deadline, id, context.applier.auth.isEnabled ? token : nil)
         promotions.append(number)
     }
@@ -138,8 +140,8 @@ struct Reconfiguration {
                 ["local-member-id": "\(context.localID)"])
             throw .notEnoughStartedMembers
         }
-        // For a new learner, voters that are down still count: it changes no quorum, and may be meant to replace a
-        // member with a degraded disk.
+        // When a learner is added, even voters that cannot store entries count as healthy. A learner changes no quorum,
+        // and may be meant to replace a member with a degraded disk.
         let counted = isLearner ? voters : voters.filter { !isDown($0.id, context) }
         guard voters.count > 1, healthyCount(counted, context) < RaftCluster.quorum(of: voters.count + 1) else {
             return
@@ -161,7 +163,7 @@ struct Reconfiguration {
                 ["local-member-id": "\(context.localID)", "requested-member-remove-id": "\(id)"])
             throw .notEnoughStartedMembers
         }
-        // A member that is down is not part of the active quorum.
+        // An unreachable member may always be removed, because it is not part of the active quorum.
         if id != context.localID, context.peers.activity(of: id) == nil { return }
         let voters = context.applier.cluster.voters
         let counted = voters.filter { !isDown($0.id, context) }
@@ -181,7 +183,7 @@ struct Reconfiguration {
             ? context.health.own.isDown : context.health.isDown(id, among: context.node.configuration.voters.ids)
     }
 
-    /// Returns how many of `members` have been connected for the health interval. This member always counts.
+    /// Returns how many of `members` have been connected for at least `healthInterval`. This member always counts.
     private func healthyCount(_ members: [ClusterMember], _ context: MemberContext) -> Int {
         members.count { member in
             member.id == context.localID
@@ -217,7 +219,8 @@ struct Reconfiguration {
         }
     }
 
-    /// Proposes the changes and promotions that have waited for a leader. The member calls this once per iteration.
+    /// Proposes the membership changes and learner promotions that have waited for a leader. The member calls this in
+    /// each iteration of its loop.
     mutating func submitWaiting(_ context: MemberContext) {
         guard context.hasLeader else { return }
         submitPromotions(context)
@@ -247,7 +250,7 @@ struct Reconfiguration {
     private mutating func submitChanges(_ context: MemberContext) {
         if let proposed, context.proposals.awaitingApply.contains(proposed) { return }
         proposed = nil
-        // A new leader drops changes until it has applied the entries of earlier terms.
+        // A new leader drops membership changes until it has applied the entries of earlier terms.
         guard context.hasAppliedOwnTerm else { return }
         while let change = waiting.first {
             guard context.proposals.awaitingApply.contains(change.id) else {
@@ -271,7 +274,8 @@ struct Reconfiguration {
     /// The IDs of the changes that are not proposed yet.
     var waitingIDs: [UInt64] { waiting.map(\.id) }
 
-    /// Drops the expired changes, refuses the expired promotions, and queues failed ones for a retry. Takes O(waiting).
+    /// Drops the queued membership changes that have timed out. Refuses the learner promotions that have timed out, and
+    /// retries those that did not reach a leader. Takes O(waiting).
     mutating func expire(_ context: MemberContext) {
         waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
         defer { promotions += exchange(&failedPromotions, with: []).filter { forwarded[$0] != nil } }
@@ -304,9 +308,10 @@ struct Reconfiguration {
 
     // MARK: 4. Applied changes
 
-    /// Applies a committed membership change, first to the membership and then to raft. An invalid change reaches raft
-    /// without a member ID. A change that the backend already holds is skipped, because raft started with it.
-    /// - Returns: The change that was made, if any, so that the network and the other parts can follow it.
+    /// Applies a committed membership change to the member list, and then to raft. An invalid change is passed to raft
+    /// with no member ID, so it has no effect. A change that the backend already holds is skipped, because raft was
+    /// started with it.
+    /// - Returns: The change that was made, if any, so that the caller can update the network and other components.
     mutating func apply(_ entry: Entry, _ context: MemberContext) throws(MemberError) -> MembershipChange? {
         let applier = context.applier
         guard entry.index > applier.backend.consistentIndex else { return nil }
@@ -352,8 +357,8 @@ struct Reconfiguration {
         return made
     }
 
-    /// Applies a membership change again, to a store that has been replaced. Raft already has the change, and a change
-    /// that was refused the first time is refused again.
+    /// Replays a membership change on a database that was copied from another member. Raft already has the change. A
+    /// change that was refused the first time is refused again.
     static func reapply(_ entry: Entry, _ context: MemberContext) {
         precondition(entry.index <= context.node.applied, "raft has not applied the change of entry \(entry.index)")
         let applier = context.applier

@@ -16,8 +16,8 @@ extension VersionAgreement {
         static let cancel: UInt64 = 2
     }
 
-    /// Checks the form of a `DowngradeRequest`. `downgrade` checks later whether it fits the cluster, once a read index
-    /// has confirmed this member's state.
+    /// Checks that a `DowngradeRequest` is well-formed. Whether it suits the cluster's version is checked later, after
+    /// a read index, by `downgrade`.
     static func checkDowngrade(_ message: [UInt8], _ context: MemberContext) throws(EtcdError) {
         let (action, version) = try decodeDowngrade(message, context)
         switch action {
@@ -44,7 +44,7 @@ extension VersionAgreement {
     func downgrade(
         _ message: [UInt8], to address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
-        // Check the form again: a request that had to wait for its client's permissions was not checked on arrival.
+        // Validate the request again. If it had to wait for a permission check, it was not validated on arrival.
         try Self.checkDowngrade(message, context)
         let (action, text) = try Self.decodeDowngrade(message, context)
         let isInProgress = context.applier.cluster.downgrade.isEnabled

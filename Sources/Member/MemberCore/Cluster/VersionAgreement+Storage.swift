@@ -6,7 +6,7 @@ internal import MartletMVCC
 internal import MartletMembership
 internal import Platform
 
-// The backend's schema follows the cluster version, up and down.
+// These methods keep the backend's storage version equal to the cluster version, in upgrades and in downgrades.
 extension VersionAgreement {
     /// How often the storage version is compared with the cluster version.
     private static let storageCheckInterval: Duration = .seconds(4)
@@ -19,7 +19,8 @@ extension VersionAgreement {
     /// schemas differ only in that field, which 3.5 lacks.
     ///
     /// In a downgrade a snapshot must come first: the older binary replays the log from the last snapshot, and exits if
-    /// the cluster version there was ever above its own. Until the snapshot exists, the field keeps it from starting.
+    /// the cluster version there was ever above its own. Until that snapshot exists, the higher storage version keeps
+    /// the older binary from starting.
     /// - Parameter snapshotIndex: The index of the last durable snapshot.
     mutating func updateStorageVersion(snapshotIndex: LogIndex, _ context: MemberContext) {
         assert(snapshotIndex <= context.node.applied, "the snapshot at \(snapshotIndex) holds entries to be applied")
@@ -44,7 +45,7 @@ extension VersionAgreement {
             _ = context.clientError(.backend(error))
             return
         }
-        // After a restart in the middle of a downgrade, only the stored version shows that the version was lowered.
+        // After a restart during a downgrade, the only sign of it is a storage version above the cluster version.
         if loweringSince == nil, Self.isAbove(version, stored) { loweringSince = context.node.applied }
         if snapshotIndex < loweringSince ?? .zero { return }
         loweringSince = nil
@@ -62,8 +63,8 @@ extension VersionAgreement {
         }
     }
 
-    /// Records that an entry has lowered the cluster version. The former version is written as the storage version in
-    /// the same commit, even if it was never written before, because nothing else shows the downgrade after a restart.
+    /// Records that an entry has lowered the cluster version. The same backend commit stores `former` as the storage
+    /// version, even if none was stored before. Nothing else would show the downgrade after a restart.
     mutating func lowered(from former: SemanticVersion, at index: LogIndex, _ context: MemberContext) {
         assert(context.applier.cluster.version.map { $0 < former } ?? false, "entry \(index) lowered no version")
         loweringSince = index
@@ -84,9 +85,9 @@ extension VersionAgreement {
         return former.majorMinor > version
     }
 
-    /// Notes which v2 entry a snapshot has to cover. etcd 3.7 replays the log from the last snapshot, and panics at an
-    /// entry of the v2 API. A snapshot drops v2 keys, though, so none is taken early while the cluster has such keys
-    /// and can still go back to them.
+    /// Notes the last log entry of the v2 API, so that a snapshot is taken after it. etcd 3.7 replays the log from the
+    /// last snapshot, and panics at such an entry. But a snapshot drops v2 keys, so none is forced while the cluster
+    /// has v2 keys and could still return to an etcd that serves them.
     private mutating func noteV2Entries(_ context: MemberContext) {
         let isKept: Bool = context.configuration.refusalOfV2Keys(at: context.applier.cluster.version) != nil
         v2Entry = context.applier.v2.hasKeys && isKept ? .zero : context.applier.v2.lastEntry
@@ -96,6 +97,7 @@ extension VersionAgreement {
             ["remedy": "to keep them, go back to etcd now, and copy them to v3"])
     }
 
-    /// Returns whether the log after the last snapshot has an entry that would stop an etcd that takes over this data.
+    /// Returns whether a new snapshot is needed so that etcd could start on this data directory. That is so if an entry
+    /// after `snapshotIndex` would make etcd exit.
     func needsSnapshot(after snapshotIndex: LogIndex) -> Bool { snapshotIndex < max(loweringSince ?? .zero, v2Entry) }
 }

@@ -15,18 +15,18 @@ struct VersionAgreement {
 
     /// The cluster version to assume until the members have agreed on one.
     private let assumed: SemanticVersion
-    /// Whether this member's attributes have been proposed.
+    /// Whether this member has proposed the entry that publishes its name and client URLs.
     private var hasPublished = false
     /// Whether the cluster has applied this member's name and client URLs since this start.
     private(set) var isPublished = false
-    /// Whether the member has become ready for clients and the driver has not been notified yet.
+    /// Whether the member has become ready for clients and the loop that runs the member has not been notified yet.
     private var becameReady = false
     private var isSettingVersion = false
 
     var isEndingDowngrade = false
     var nextDowngradeCheck: Instant
-    /// The index of the entry that lowered the cluster version, or of a later one; see
-    /// `VersionAgreement+Storage.swift`.
+    /// The index of the entry that lowered the cluster version, or of a later entry. The storage version is lowered
+    /// only once a snapshot covers this index.
     var loweringSince: LogIndex?
     /// The index of a v2 API entry that a snapshot has to cover, or zero if there is none.
     var v2Entry: LogIndex = .zero
@@ -39,11 +39,12 @@ struct VersionAgreement {
         nextStorageCheck = now
     }
 
-    /// Requests versions, publishes, and decides on the cluster version, each when it is due.
+    /// Does whichever of these is due: publish this member's name and URLs, set the cluster version, and ask the peers
+    /// for their versions.
     mutating func update(_ context: MemberContext) {
         publish(context)
-        // Decide before requesting versions again: the next round begins at once if a hanging member has prolonged the
-        // last one.
+        // Decide on the cluster version before asking the peers for their versions again. If a hanging member has
+        // delayed the last answers, the next request is due at once.
         if needsDecision(context) { decide(context) }
         requestVersions(context)
         checkDowngrade(context)
@@ -52,7 +53,8 @@ struct VersionAgreement {
     // MARK: Versions of the members
 
     private func requestVersions(_ context: MemberContext) {
-        // With authentication on, every member needs the peers' versions to choose the form of its tokens.
+        // With authentication on, every member needs the peers' versions to issue simple tokens that all of them
+        // accept.
         let isNeeded = context.node.isLeader || context.applier.auth.isEnabled
         guard isNeeded, context.applier.cluster.members.contains(where: { $0.id != context.localID }),
             !context.peers.isAskingVersions, context.now >= context.peers.nextVersionRound
@@ -103,8 +105,8 @@ struct VersionAgreement {
     }
 
     /// Proposes this member's attributes or the cluster version. etcd 3.4 exits at an entry without a v2 request, and
-    /// etcd 3.7 exits at one with only a v2 request. Each ignores the other's field, so the entry has both forms while
-    /// the cluster version allows a 3.4 member.
+    /// etcd 3.7 exits at one with only a v2 request. While the cluster version allows a 3.4 member, the entry therefore
+    /// has the request in both its v2 and its v3 form. Each release ignores the form that it does not use.
     private func propose(
         _ proposal: RequestsAwaitingApply.OwnProposal, _ kind: ProposalKind, _ message: [UInt8],
         _ context: MemberContext, v2: (_ requestID: UInt64) -> [UInt8]
@@ -115,7 +117,7 @@ struct VersionAgreement {
         }
     }
 
-    /// Whether the member has been published since the last call.
+    /// Returns whether the entry with this member's name and client URLs has been applied since the last call.
     mutating func takeBecameReady() -> Bool { exchange(&becameReady, with: false) }
 
     /// Handles one of the member's own proposals after it has been applied.
@@ -178,8 +180,8 @@ struct VersionAgreement {
     private mutating func decide(_ context: MemberContext) {
         let current = context.applier.cluster.version
         let step = downgradeStep(context)
-        // Fall back to the undecided version only as a last resort: a former leader's entries may hold a version, and a
-        // member that is being asked may still respond.
+        // Fall back to the placeholder version 3.0 only as a last resort. A former leader's entries may still set a
+        // version, and a peer may still report its own.
         let lacksVersion = current == nil && context.hasAppliedOwnTerm && !context.peers.isAskingVersions
         guard let version = step ?? commonVersion(context) ?? (lacksVersion ? ServerVersion.undecided : nil),
             step != nil || current.map({ $0 < version }) ?? true
@@ -199,8 +201,8 @@ struct VersionAgreement {
         }
     }
 
-    /// Returns the oldest version among all members, or nil while the version of a member is unknown. The result is at
-    /// most the data directory's version, unless the operator allows raising it.
+    /// Returns the oldest version among all members, or nil while the version of a member is unknown. Without
+    /// `--raise-cluster-version` the result is at most the version of this member's data directory.
     private func commonVersion(_ context: MemberContext) -> SemanticVersion? {
         var oldest = context.configuration.raisesClusterVersion ? ServerVersion.etcd.majorMinor : assumed
         for member in context.applier.cluster.members where member.id != context.localID {

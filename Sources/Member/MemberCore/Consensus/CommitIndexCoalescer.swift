@@ -15,17 +15,18 @@ package import RaftCore
 package struct CommitIndexCoalescer {
     /// The maximum delay of a commit index.
     package static let limit: Duration = .milliseconds(1)
-    /// How long a peer gets every commit index at once after it has forwarded a client's request.
+    /// After a follower has forwarded a client's request, the leader sends it every commit index without delay for this
+    /// long.
     package static let eagerPeriod: Duration = .milliseconds(100)
 
     private var held: [Message] = []
     private var eagerPeers: [(id: MemberID, last: Instant)] = []
-    /// A counter from 0 to 3 that predicts whether delaying pays off. It rises when entries follow a commit index
-    /// within the limit, and falls when they come later.
+    /// A counter from 0 to 3 that predicts whether it pays to delay messages that carry only a commit index. It rises
+    /// when new entries follow such a message within `limit`, and falls when they come later.
     private var density: Int = 3
     /// The time of the first commit-only message since entries were last sent.
     private var firstCommit: Instant?
-    /// The time at which the held messages must be sent, or nil if none is held.
+    /// The time at which the delayed commit-index messages must be sent, or nil if there are none.
     package private(set) var due: Instant?
 
     package init() {}
@@ -39,7 +40,8 @@ package struct CommitIndexCoalescer {
         }
     }
 
-    /// Filters one iteration's outgoing messages: removes those to hold back, and adds the held ones that are due.
+    /// Removes from `messages` the appends that carry only a commit index and can wait. Adds those that were delayed
+    /// earlier and are now due.
     package mutating func filter(_ messages: inout [Message], at now: Instant) {
         if messages.isEmpty && held.isEmpty { return }
         eagerPeers.removeAll { now - $0.last >= Self.eagerPeriod }
@@ -48,7 +50,7 @@ package struct CommitIndexCoalescer {
             let type = messages[index].type
             let peer = messages[index].to
             if type == .append || type == .snapshot {
-                // This message supersedes the held one.
+                // This message supersedes any delayed commit-index message to the same peer.
                 held.removeAll { $0.to == peer }
             }
             if type == .append { observe(hasEntries: !messages[index].entries.isEmpty, at: now) }
@@ -75,7 +77,7 @@ package struct CommitIndexCoalescer {
         checkInvariants()
     }
 
-    /// Discards the held messages, because the member is no longer the leader.
+    /// Discards the delayed commit-index messages, because the member is no longer the leader.
     package mutating func reset() {
         held = []
         eagerPeers = []

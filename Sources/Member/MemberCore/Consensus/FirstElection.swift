@@ -6,7 +6,7 @@ internal import Platform
 /// A single voter campaigns at once. Otherwise each voter waits until it reaches a quorum, and then for a time that
 /// grows with its position in the order of the IDs, to avoid split votes. See docs/internals/consensus.md.
 struct FirstElection {
-    /// The number of ticks between the campaigns of two consecutive voters.
+    /// After a start, voters campaign one after another in the order of their IDs, this many ticks apart.
     private static let spacing = 2
 
     /// Whether the first election is over for this voter, because there has been a leader or it has campaigned.

@@ -43,8 +43,8 @@ struct LeadershipTransfers {
         context.node.transferLeadership(to: target)
     }
 
-    /// Transfers leadership to a voter with a higher priority if one is due, unless a stop or a quarantine takes
-    /// precedence. The member calls this once a tick.
+    /// Transfers leadership to a voter with a higher priority if one is eligible. Does nothing while this member is
+    /// stopping, or is quarantined for bad data. The member calls this once a tick.
     mutating func followPriorities(commitWait: Duration, _ context: MemberContext) {
         preference.observe(context)
         guard !isStopping, context.quarantine == nil else { return }

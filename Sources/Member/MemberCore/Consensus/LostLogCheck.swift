@@ -4,7 +4,8 @@ internal import Platform
 /// Detects that this member's log lacks entries that it has acknowledged, because its directory was emptied or replaced
 /// with an older copy. The member may also have forgotten a vote, and its leader never resends those entries.
 struct LostLogCheck {
-    /// The term and time of the first in an unbroken series of heartbeats whose commit index is beyond the log.
+    /// The term and arrival time of the first heartbeat whose commit index was beyond this member's log. A valid
+    /// heartbeat resets it to nil.
     private var first: (term: Term, time: Instant)?
 
     mutating func heartbeatAccepted() { first = nil }

@@ -76,7 +76,8 @@ extension Member {
         context.node.leaderHasEnded()
     }
 
-    /// Sends raft's messages. Messages to removed members are dropped, and a snapshot waits for its database.
+    /// Sends raft's messages, except those to removed members. A snapshot message is queued until the backend file can
+    /// be sent with it.
     func send(_ outgoing: [Message]) {
         for message in outgoing where !context.applier.cluster.isRemoved(message.to) {
             if message.type == .snapshot {
@@ -89,7 +90,7 @@ extension Member {
 
     // MARK: - Membership
 
-    /// Updates the network and the member's parts after a membership change has been applied.
+    /// Updates the network and the per-peer state after a membership change has been applied.
     func membershipChanged(_ change: MembershipChange) {
         switch change {
         case .add(let member):
@@ -110,7 +111,8 @@ extension Member {
         }
     }
 
-    /// Updates the network and the member's parts after a new store has replaced the whole membership.
+    /// Updates the network and the per-peer state after another member's database, with its member list, has replaced
+    /// this member's.
     func membershipReplaced(_ former: RaftCluster) {
         let cluster = context.applier.cluster
         assert(cluster.localID == former.localID, "the new store is that of member \(cluster.localID)")

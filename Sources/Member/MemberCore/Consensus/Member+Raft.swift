@@ -7,7 +7,7 @@ internal import RaftCore
 
 // These methods process raft's `Ready`s: they send messages, hand work to the WAL thread and apply committed entries.
 extension Member {
-    /// Handles what raft has ready until there is nothing left in this iteration.
+    /// Processes raft's `Ready`s until there are no more.
     func runRaft(_ output: inout MemberOutput) {
         entries.beginSlice(units: context.configuration.applySlice)
         applyCommitted()

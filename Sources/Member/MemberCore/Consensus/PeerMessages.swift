@@ -18,12 +18,12 @@ struct PeerMessages {
         contention = HeartbeatContention(limit: configuration.heartbeatInterval * 2)
     }
 
-    /// The time at which a held-back message must be sent, or nil if none is held.
+    /// The time at which a delayed message with a new commit index must be sent, or nil if there is none.
     var due: Instant? { commitIndexes.due }
 
     // MARK: To peers
 
-    /// Adds a message, other than a snapshot, to what the iteration sends.
+    /// Queues a raft message, other than a snapshot, to be sent at the end of this iteration of the member's loop.
     mutating func send(_ message: Message, _ context: MemberContext) {
         assert(message.type != .snapshot, "a snapshot would leave without its database")
         assert(message.to != context.localID, "the network cannot deliver a member's message to itself")
@@ -46,7 +46,7 @@ struct PeerMessages {
             ])
     }
 
-    /// A peer that is being removed needs the commit index of that change at once.
+    /// Stops delaying commit indexes to a peer that is being removed, because it must learn of its removal at once.
     mutating func removing(_ peer: MemberID, at now: Instant) { commitIndexes.asked(peer, at: now) }
 
     mutating func leaderChanged() {
@@ -56,8 +56,8 @@ struct PeerMessages {
         assert(due == nil, "a commit index of the former leader is still held")
     }
 
-    /// Reduces the messages of the iteration: some commit indexes are held back, and of several append responses to one
-    /// peer only the last one counts.
+    /// Thins out the outgoing messages. Some that carry only a commit index are delayed, and only the last append
+    /// response to each peer is kept.
     mutating func reduce(_ messages: inout [Message], at now: Instant) {
         commitIndexes.filter(&messages, at: now)
         guard messages.count(where: { $0.type == .appendResponse }) > 1 else { return }
@@ -122,7 +122,7 @@ struct PeerMessages {
                 // Dropping a forwarded proposal is safe: the follower's client retries, or its deadline ends the
                 // request.
                 context.log(.debug, "dropped a forwarded proposal", ["error": "\(error)"])
-            // This race is legal: a member that was removed, or is not added yet, can still respond.
+            // This is no error: a member that was removed, or is not added yet, can still respond.
             case .peerNotFound: break
             default:
                 context.log(.warn, "refused a Raft message", ["from": "\(message.from)", "error": "\(error)"])
@@ -131,8 +131,8 @@ struct PeerMessages {
     }
 
     /// The maximum number of terms by which a message may be ahead of this member. A cluster that elects a leader every
-    /// second needs a century for that many. It would take 2^31 such messages to reach the last term, after which no
-    /// election is possible.
+    /// second needs a century for that many. The limit protects the highest possible term, after which no election is
+    /// possible: reaching it would take 2^31 messages.
     private static let farthestTerm: UInt64 = 1 << 32
 
     /// Refuses messages that raft would accept but that would stop members later (docs/internals/consensus.md). Raft

@@ -5,18 +5,18 @@ public import MartletIntegrity
 public import Platform
 public import RaftCore
 
-/// The connection to the other members. `PeerTransport` implements it over HTTP; the simulator passes values.
+/// A member's connection to its peers. `PeerTransport` implements it over HTTP, and the simulator in memory.
 public protocol PeerNetwork: AnyObject, Sendable {
-    /// Sends an iteration's output to the peers. The member calls this at most once per iteration, and it must not
-    /// block. A failed delivery is reported but never retried, because raft retries.
+    /// Sends a batch of messages and requests to the peers. The member calls this at most once per iteration of its
+    /// loop, and it must not block. A failed delivery is reported but never retried, because raft retries.
     func send(_ work: consuming PeerWork)
-    /// Sends the buffered output, if the network runs on the calling thread, and otherwise does nothing. The thread
-    /// that ran the iterations calls this before it waits or syncs the WAL.
+    /// Writes out buffered messages if the network runs on the calling thread, and otherwise does nothing. The thread
+    /// that runs the member calls this before it sleeps or syncs the WAL.
     func flush()
 }
 
-/// A member's output for its peers. The network must process `changes` first, because messages may go to a peer that
-/// they add.
+/// The messages and requests that a member hands to the network. The network must process `changes` first, because a
+/// message may be addressed to a newly added peer.
 public struct PeerWork: Sendable {
     public var changes: [PeerChange] = []
     public var messages: [Message] = []
@@ -24,7 +24,8 @@ public struct PeerWork: Sendable {
     /// Whether to request the versions of all members. The response arrives as `PeerReport.versions`.
     public var asksVersions = false
     public var promotions: [ForwardedPromotion] = []
-    /// This member's apply checksums, for the others to compare; nil when they are unchanged.
+    /// Checksums of what this member's recent log entries wrote to the store, for the peers to compare with their own.
+    /// It is nil if they are unchanged.
     public var applyChecksums: PeerChecksums?
     public var leaseRequests: [ForwardedLeaseRequest] = []
     /// The requests and responses with which members compare their data.
@@ -81,7 +82,7 @@ public struct OutgoingSnapshot: Sendable {
 
 /// The network's reports to a member.
 public enum PeerReport: Sendable {
-    /// Messages have arrived from peers. They are those of one event loop iteration, in arrival order.
+    /// A batch of raft messages has arrived from peers in one event loop iteration. They are in arrival order.
     case messages([Message])
     /// A leader's snapshot has arrived, and its database is durable in the snapshot directory under its index.
     case snapshot(Message)
@@ -99,7 +100,7 @@ public enum PeerReport: Sendable {
     case versions([PeerVersions])
     /// A peer has answered a probe for the first time, or has switched between etcd and Martlet.
     case program(of: MemberID, isMartlet: Bool)
-    /// A member's apply checksums have changed.
+    /// A peer has sent new checksums of what its recent log entries wrote to its store.
     case applyChecksums(of: MemberID, PeerChecksums)
     case corruption(CorruptionReport)
     /// The leader's response to a forwarded promotion.
@@ -109,8 +110,8 @@ public enum PeerReport: Sendable {
     /// A peer reports that this member was removed from the cluster: it must stop.
     case removedFromCluster(reportedBy: MemberID)
 
-    /// Whether an overloaded member may drop the report, because raft resends such messages. Every other report is sent
-    /// only once, and a request waits for it.
+    /// Whether an overloaded member may drop the report, because raft resends such messages. Any other report is
+    /// delivered only once, and dropping it would leave a request waiting.
     package var mayGetLost: Bool {
         switch self {
         case .messages, .unreachable: true
@@ -142,7 +143,7 @@ public protocol PeerHost: AnyObject, Sendable {
     ///   accepted.
     @discardableResult
     func report(_ report: PeerReport, isIdle: Bool) -> Bool
-    /// Submits requests, all or none, as `MemberLoop.submit` does.
+    /// Submits a batch of requests to the member, all or none, as `MemberLoop.submit` does. `sink` gets the responses.
     func submit(_ requests: [ClientRequest], sink: any ResponseSink) -> Bool
     @discardableResult
     func withStatistics(_ body: @escaping @Sendable (MemberStatistics) -> Void) -> Bool

@@ -13,13 +13,14 @@ package struct RaftNode {
     /// The append work that the WAL thread has not finished, oldest first.
     private var appending: [Appending] = []
     private var lastSequence: UInt64 = 0
-    /// The last sequence number that the WAL thread has reported as durable.
+    /// Work for the WAL thread is numbered in sequence. This is the last number that the thread has reported as
+    /// durable.
     private var durable: UInt64 = 0
     /// The index of the last snapshot from a leader that has been installed.
     private var installed = LogIndex.zero
-    /// A hard state whose new commit index is not in the WAL yet. To save a write per batch, it is written with the
-    /// next WAL work, with the next checkpoint, or when the WAL is idle. After a restart a quorum determines the commit
-    /// index again, so only a member without a quorum depends on the stored one.
+    /// A hard state whose new commit index is not in the WAL yet. To save a write per batch, it waits for the next WAL
+    /// write, the next backend commit, or an idle WAL. This is safe because a restarted member learns the commit index
+    /// from a quorum. Only a member without a quorum depends on the stored index.
     private var heldState: HardState?
     /// The last hard state that was written to the WAL but not yet synced.
     private var unsyncedState: HardState?
@@ -29,8 +30,8 @@ package struct RaftNode {
     private var securing: (commit: LogIndex, sequence: UInt64)?
     /// The approximate memory of the append work that is not durable yet.
     private(set) var backlogBytes = 0
-    /// The sequence number of the WAL work that must be durable before this member's WAL has all entries that were
-    /// handed out for applying.
+    /// The WAL holds all entries that were handed out for applying once the WAL work with this sequence number is
+    /// durable.
     private(set) var sequenceOfApplied: UInt64 = 0
 
     private struct Appending {
@@ -39,11 +40,11 @@ package struct RaftNode {
         var bytes: Int
     }
 
-    /// The memory overhead of one piece of append work besides its entries: its response, and its records in raft and
-    /// in the WAL thread.
+    /// The bytes of memory that one pending WAL append takes in addition to its entries. They cover its response
+    /// message and the bookkeeping in raft and in the WAL thread.
     private static let workBytes = 512
 
-    /// The work that raft requires, in the order of its execution.
+    /// What the member has to do for one raft `Ready`. The fields are in the order in which they are processed.
     package struct Output {
         package var softState: SoftState?
         package var readStates: [ReadState] = []
@@ -176,8 +177,8 @@ package struct RaftNode {
         backlogBytes += bytes
     }
 
-    /// Returns WAL work that writes the held commit index, if there is one. The member calls this with each checkpoint,
-    /// and therefore before any snapshot, which must not be ahead of the commit index in the WAL.
+    /// Returns WAL work that writes the commit index, if that write has been put off. The member calls this with each
+    /// backend commit. It thus precedes any snapshot, which must not be ahead of the commit index in the WAL.
     package mutating func releaseHeldState() -> WALWork? {
         guard let state = heldState else { return nil }
         precondition(state.commit <= raw.committed, "the log would get a commit index that raft does not have")
@@ -197,8 +198,9 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: state, entries: [], sync: true)
     }
 
-    /// Begins to raise ``securedCommit`` to the commit index, unless an earlier call still waits for the disk.
-    /// - Returns: The WAL work that is needed in addition to what the WAL thread already has.
+    /// Begins to make the current commit index durable; ``securedCommit`` rises when it is. Does nothing while an
+    /// earlier call still waits for the disk.
+    /// - Returns: The WAL work to submit, or nil if no further write is needed.
     mutating func secureCommitIndex() -> WALWork? {
         assert(!raw.hasReady, "the log has not been given the commit index")
         guard securing == nil else { return nil }
@@ -223,15 +225,16 @@ package struct RaftNode {
         return .append(sequence: lastSequence, hardState: raw.basicStatus.hardState, entries: [], sync: true)
     }
 
-    /// Returns WAL work that writes nothing. It wakes the WAL thread, so that it can free space that the backend needs.
+    /// Returns WAL work that writes nothing. It only wakes the WAL thread, which can then free disk space for the
+    /// backend.
     mutating func emptyAppend() -> WALWork {
         lastSequence += 1
         return .append(sequence: lastSequence, hardState: nil, entries: [], sync: false)
     }
 
-    /// Records that the WAL thread has made all work up to `sequence` durable. Work that contains a snapshot, and all
-    /// later work, also waits until the snapshot is installed, so the leader gets the acknowledgement only when this
-    /// member has the snapshot's state.
+    /// Records that the WAL thread has made all work up to `sequence` durable. A leader's snapshot, and any work after
+    /// it, is acknowledged only once the snapshot is installed. The leader can thus rely on this member having the
+    /// snapshot's state.
     /// - Returns: The messages that may be sent now.
     package mutating func appended(through sequence: UInt64) -> [Message] {
         precondition(sequence <= lastSequence, "the WAL thread reports work \(sequence), which it was not given")
@@ -286,8 +289,8 @@ package struct RaftNode {
         return lastSequence
     }
 
-    /// Drops log entries from memory once the state up to `index` is durable elsewhere. It drops the entries before
-    /// `index - catchUp`, and then the oldest remaining ones until those up to `index` take at most `bytes`.
+    /// Drops log entries from memory once the state up to `index` is durable elsewhere. Of the entries up to `index`,
+    /// it keeps the newest for slow followers: at most `catchUp` entries and at most `bytes` bytes.
     package mutating func compact(
         at index: LogIndex, confState: ConfState, catchUp: UInt64, bytes: Int
     ) throws(StorageError) {
@@ -302,13 +305,14 @@ package struct RaftNode {
         precondition(raw.storage.firstIndex <= index.next(), "entries are dropped that are not durable elsewhere")
     }
 
-    /// Drops the oldest applied entries from memory until the rest takes at most `bytes`, but none after `limit`.
-    /// - Returns: False if `limit` has kept more entries than that.
+    /// Drops the oldest applied entries from memory until the rest takes at most `bytes`. Entries after `limit` are
+    /// always kept.
+    /// - Returns: False if `limit` has prevented the log from shrinking to `bytes`.
     package mutating func trim(
         to bytes: Int, notBeyond limit: LogIndex, confState: ConfState
     ) throws(StorageError) -> Bool {
         let base = LogIndex(raw.storage.firstIndex.rawValue - 1)
-        // Entries may be applied before they are in the storage.
+        // Entries may be applied before they are durable, and only durable ones are in raft's storage.
         let applied = min(raw.applied, raw.stableIndex)
         guard limit > base, applied > base else { return false }
         let target = try lastEntry(before: bytes, in: base...applied)
@@ -318,15 +322,15 @@ package struct RaftNode {
         return target <= limit
     }
 
-    /// Records the snapshot that raft offers to a follower that needs a dropped entry. The data that the member
-    /// actually sends are the backend file.
+    /// Records in raft's storage the snapshot to offer to a follower that needs a dropped entry. This is only metadata:
+    /// the member actually sends the backend file.
     private mutating func markSnapshot(at index: LogIndex, confState: ConfState) throws(StorageError) {
         guard try raw.storage.snapshot().metadata.index < index else { return }
         _ = try raw.storage.createSnapshot(at: index, confState: confState)
     }
 
-    /// Returns the index of the newest entry in `range` that does not fit into `bytes` together with all later ones, or
-    /// the lower bound if all entries after that bound fit.
+    /// Returns the index up to which the entries in `range` must be dropped so that the rest fits into `bytes`. Returns
+    /// the lower bound if all entries after it fit.
     private func lastEntry(before bytes: Int, in range: ClosedRange<LogIndex>) throws(StorageError) -> LogIndex {
         var left = bytes
         for entry in try entries(after: range.lowerBound, through: range.upperBound).reversed() {

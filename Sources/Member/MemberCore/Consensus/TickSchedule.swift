@@ -7,7 +7,8 @@ package import Platform
 /// an election timeout.
 package struct TickSchedule {
     private let interval: Duration
-    /// The number of consecutive ticks that a follower may leave without a timer.
+    /// The number of consecutive raft ticks for which a follower sets no timer, because the leader's heartbeats wake
+    /// it.
     private let untimed: Int
     private var next: Instant
     /// The time at which the member must run even if no event arrives. It is the tick `next` or a later one.
@@ -21,7 +22,8 @@ package struct TickSchedule {
         timer = now + interval
     }
 
-    /// Takes the ticks without a timer that have passed, and returns their number. They precede the iteration's events.
+    /// Consumes the elapsed ticks for which no timer was set, and returns their number. The caller runs them before it
+    /// handles new events.
     package mutating func takeUntimed(at now: Instant) -> Int {
         var count: Int = 0
         while next < timer, next <= now {
@@ -31,9 +33,10 @@ package struct TickSchedule {
         return count
     }
 
-    /// Takes the timer's tick if it is due. A long pause yields only one tick, because a member that did not run cannot
-    /// have missed a heartbeat. The ticks keep their phase, as Go's do. Otherwise a member that runs for less than an
-    /// interval at a time would get one tick per run, and wait much longer than etcd for an election.
+    /// Consumes the tick for which the timer was set, if it is due. A long pause yields only one tick, because a member
+    /// that did not run cannot have missed a heartbeat. Later ticks keep their phase, as those of a Go ticker do.
+    /// Otherwise a member that runs only in short bursts would get one tick per burst, and wait much longer than etcd
+    /// for an election.
     /// - Returns: How long ago the tick was due, or nil if it is not due.
     package mutating func takeTimed(at now: Instant) -> Duration? {
         guard now >= timer else { return nil }
@@ -44,8 +47,8 @@ package struct TickSchedule {
         return late
     }
 
-    /// Sets the timer at the end of an iteration. The timer is moved later only after it has fired, so that a member
-    /// that waits for the CPU can still measure how late it is.
+    /// Chooses the tick for which the timer is set, before the member goes to sleep. The timer is moved later only
+    /// after it has fired, so that a member that waits for the CPU can still measure how late it is.
     /// - Parameter heartbeat: The time of the last heartbeat from the leader, or nil if this member follows none.
     package mutating func plan(heartbeat: Instant?, at now: Instant) {
         defer { hasTicked = false }

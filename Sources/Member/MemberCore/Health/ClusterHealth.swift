@@ -5,7 +5,7 @@ internal import RaftCore
 /// The health information that members exchange in raft's heartbeats: followers report on themselves, and the leader
 /// sends back a summary.
 struct ClusterHealth {
-    /// This member's own report, as of the last tick.
+    /// This member's own health report, as of the last tick.
     var own: HealthReport = HealthReport()
     /// The leader's summary of the quorum's health, as of the last tick on a leader or the last heartbeat on a
     /// follower.
@@ -16,7 +16,7 @@ struct ClusterHealth {
     private(set) var handedOverTerm: Term?
     private var reports: [(member: MemberID, report: HealthReport, time: Instant)] = []
 
-    /// Whether this member or one that responds to it has a priority other than 0.
+    /// Whether this member, or a follower that reports to it, has a `--leader-priority` other than 0.
     var hasPriorities: Bool { own.priority != 0 || reports.contains { $0.report.priority != 0 } }
 
     func stamp(_ message: inout Message) {
@@ -41,26 +41,27 @@ struct ClusterHealth {
         }
     }
 
-    /// Forgets the former leader's commit index. `quorum` is kept through the election, during which writes wait.
+    /// Forgets the former leader's commit index. Its health summary, `quorum`, is kept until the election ends; writes
+    /// wait during that time.
     mutating func leaderChanged() { leaderCommit = .zero }
 
-    /// Returns the reports of those `members` that have responded within an election timeout.
+    /// Returns the health reports of those `members` that have responded within an election timeout.
     func reports(of members: [MemberID]) -> [(member: MemberID, report: HealthReport)] {
         reports.filter { members.contains($0.member) }.map { ($0.member, $0.report) }
     }
 
-    /// Returns whether a voter is known to count for no quorum, although it may be connected.
+    /// Returns whether a voter is known to be unable to store entries, although it may be connected.
     /// - Parameter voters: The IDs of all voters, in ascending order.
     func isDown(_ member: MemberID, among voters: [MemberID]) -> Bool {
         voters.firstIndex(of: member).map { quorum.down >> $0 & 1 != 0 } ?? false
     }
 
-    /// Drops the reports that are older than `limit`. The member calls this once a tick.
+    /// Drops the followers' health reports that are older than `limit`. The member calls this once a tick.
     mutating func expireReports(olderThan limit: Duration, at now: Instant) {
         reports.removeAll { now - $0.time >= limit }
     }
 
-    /// Summarises the voters' reports in `quorum`. A leader calls this once a tick.
+    /// Summarises the voters' health reports in `quorum`. A leader calls this once a tick.
     /// - Parameters:
     ///   - voters: The IDs of all voters, in ascending order.
     ///   - isSilent: Returns whether another voter has not responded for a long time.
@@ -74,7 +75,8 @@ struct ClusterHealth {
         }
         let all: [HealthReport] = [own] + others.map(\.report)
         quorum.isStrained = all.count { !$0.isStrained } * 2 <= voters.count
-        // Keep the former value until a majority has reported, or a new leader would fail puts for lack of reports.
+        // Keep the former value of `hasSpace` until a majority has reported on its disks. Otherwise a new leader would
+        // fail puts for lack of reports.
         if all.count * 2 > voters.count { quorum.hasSpace = all.count { !$0.isDiskFull } * 2 > voters.count }
     }
 }

@@ -10,7 +10,7 @@ struct HealthPolicy {
     struct Backlog {
         /// The time for which the current disk write has been running.
         var stall: Duration
-        /// The backlog as a fraction of its memory limit; 1 or more means that the limit is reached.
+        /// The unwritten data as a fraction of their memory limit. At 1 or more the limit is reached.
         var share: Double
     }
 
@@ -26,7 +26,8 @@ struct HealthPolicy {
         /// The mean wait for the CPU while the member is starved, and otherwise nil.
         var starvation: Duration?
 
-        /// The delay that the WAL causes. At its backlog limit the WAL also delays applying, even if no write is slow.
+        /// How long the WAL delays the member. When its unwritten entries reach their memory limit, it also delays
+        /// applying, even if no single write is slow.
         var logDelay: Duration { log.share >= 1 ? max(log.stall, applyLag) : log.stall }
     }
 
@@ -55,7 +56,7 @@ struct HealthPolicy {
         case processor = "it waits for the processor"
     }
 
-    /// The factor by which the other members must be faster than this one.
+    /// The factor by which the other members must be faster before this one gives up leadership or refuses clients.
     private static let ratio: Int = 4
     /// How long a member declines leadership after it has given it up. The time doubles with each further transfer.
     private static let rest: Duration = .seconds(60)
@@ -66,13 +67,14 @@ struct HealthPolicy {
     private(set) var refusesClients: Bool = false
     private var strainedUntil: Instant = Instant(nanoseconds: 0)
     private var fullSince: Instant?
-    /// Whether the disk has been full for so long that the others would have reported the same.
+    /// Whether the disk has been full for so long that the other members would have reported it if theirs were full
+    /// too.
     private var staysFull: Bool = false
     private var lastTransfer: (time: Instant, factor: Int)?
 
     init(electionTimeout: Duration) { self.electionTimeout = electionTimeout }
 
-    /// Returns whether the disk has recently been behind.
+    /// Returns whether the disk has recently been slow, or has let unwritten data pile up.
     func isStrained(at now: Instant) -> Bool { now < strainedUntil }
 
     /// Returns whether the member has recently given up leadership and does not want it back. This keeps a load that
@@ -90,12 +92,14 @@ struct HealthPolicy {
     mutating func update(_ own: Symptoms, _ others: Evidence, at now: Instant) {
         let stall = max(own.log.stall, own.backend.stall)
         let share = max(own.log.share, own.backend.share)
-        // Strain is reported early and for long, because disks under the same load do not stall at the same moment.
+        // A slow disk is reported to the leader early and for a long time, because disks under the same load do not
+        // stall at the same moment.
         if stall >= electionTimeout / 2 || share >= 0.25 { strainedUntil = now + electionTimeout * 10 }
         fullSince = own.isDiskFull ? fullSince ?? now : nil
         staysFull = fullSince.map { now - $0 >= electionTimeout } ?? false
-        // Changes that wait for the WAL also count in the backend's share. An etcd leader stops sending long before the
-        // limit and reports no strain, so the quorum's acknowledgements must confirm that the others are faster.
+        // `share` includes the backend's backlog, because changes that wait for the WAL pile up there too. An etcd
+        // leader stops sending long before the memory limit, and reports no slow disks. So only the quorum's
+        // acknowledgements can confirm that the others are faster.
         let isLogBehind: Bool =
             isBehind(own.log, share: share, own) || own.log.stall >= electionTimeout && own.applyLag >= electionTimeout
         let mustRefuse: Bool =
@@ -104,8 +108,8 @@ struct HealthPolicy {
         refusesClients = mustRefuse && others.quorumKeepsUp || refusesClients && !hasRecovered
     }
 
-    /// Returns whether the WAL or the backend is too far behind to serve clients. With a hanging write this is true
-    /// before the backlog's limit is reached, so that the requests in flight are still applied.
+    /// Returns whether the WAL or the backend is too far behind to serve clients. If a write hangs, this is true before
+    /// the unwritten data reach their memory limit. That leaves room to apply the requests in flight.
     private func isBehind(_ part: Backlog, share: Double, _ own: Symptoms) -> Bool {
         part.stall >= electionTimeout && share >= 0.75 || part.share >= 1 && own.applyLag >= electionTimeout
     }
@@ -124,8 +128,8 @@ struct HealthPolicy {
             let better: [Follower] = followers.filter { doesBetter($0.report, in: cause, own, others) }
             let able: [Follower] = better.filter { !$0.awaitsSnapshot }
             let willing: [Follower] = able.filter { !$0.report.declinesLeadership }
-            // A degraded disk eventually stops the cluster, so even a follower that declines leadership is then better
-            // than none.
+            // A leader with a degraded disk eventually stops the cluster. In that case even a follower that declines
+            // leadership is a better choice than none.
             let candidates: [Follower] = willing.isEmpty && cause != .processor ? able : willing
             let best: Follower? = candidates.max { ($0.match, $0.report.priority) < ($1.match, $1.report.priority) }
             guard better.count * 2 > voters, let target = best else { continue }
@@ -141,8 +145,8 @@ struct HealthPolicy {
         let delay: Duration = report.delay * Self.ratio
         switch cause {
         case .log: return own.logDelay >= electionTimeout && isLogOutrun(own, others) && delay <= own.logDelay
-        // No entry is acknowledged while the quorum waits for a snapshot, so only the report can tell. etcd reports
-        // nothing, but answers no heartbeat while its disk hangs.
+        // While the quorum waits for a snapshot it acknowledges no entries, so only a follower's health report shows
+        // whether it is faster. etcd sends no report, but it answers no heartbeat while its disk hangs.
         case .snapshot:
             let stall: Duration = max(own.log.stall, own.backend.stall)
             return min(stall, own.standstill) >= electionTimeout && !report.isStalled && delay <= stall

@@ -3,16 +3,17 @@ internal import Platform
 /// A follower's report on its own health, which it sends to the leader in the `rejectHint` of a heartbeat response. A
 /// server that does not know the field leaves it zero. The format is in docs/formats/peer.md.
 struct HealthReport: Equatable {
-    /// Whether the sender filled in the report. It is false for a server, such as etcd, that leaves the field zero.
+    /// Whether the follower has sent a real health report. It is false for a server, such as etcd, that leaves
+    /// `rejectHint` zero.
     private(set) var isMeasured: Bool = true
     var isDiskFull: Bool = false
     /// Whether the member's disk has recently fallen behind.
     var isStrained: Bool = false
-    /// Whether the member is in quarantine, or has recently been too slow to lead.
+    /// Whether the member is quarantined for bad data, or has recently been too slow to lead.
     var declinesLeadership: Bool = false
     /// Whether one of the member's disk writes has been running for an election timeout.
     var isStalled: Bool = false
-    /// Whether the member stores no entries, and so counts for no quorum.
+    /// Whether the member cannot store entries, and so cannot contribute to a quorum.
     var isDown: Bool = false
     /// The member's longest recent sync or wait for the CPU.
     var delay: Duration = .zero
@@ -55,11 +56,12 @@ struct HealthReport: Equatable {
 struct QuorumHealth: Equatable {
     /// Whether a quorum of the voters has free disk space.
     var hasSpace: Bool = false
-    /// Whether no quorum keeps up with the writes, so that clients would gain nothing by moving to another member.
+    /// Whether so many disks are behind that no quorum keeps up with the writes. Clients would then gain nothing by
+    /// moving to another member.
     var isStrained: Bool = false
     /// Whether any member has a `--leader-priority` other than 0.
     var hasPriorities: Bool = false
-    /// A bit for each voter that counts for no quorum, in the order of their IDs.
+    /// A bit for each voter, in the order of their IDs. It is set if the voter cannot store entries.
     var down: UInt32 = 0
 
     init(encoded: UInt64) {

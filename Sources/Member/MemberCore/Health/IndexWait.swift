@@ -4,17 +4,18 @@ internal import Platform
 /// Measures how long one log index, such as the applied index, takes to reach a moving target, such as the commit
 /// index. The member calls `update` once a tick.
 struct IndexWait {
-    /// The current wait, or the previous one if that was longer and the index is still behind. It is zero while the
-    /// index keeps up.
+    /// How long the index has been waiting to reach its target. While the index stays behind, this is at least the
+    /// length of the previous wait. It is zero while the index keeps up.
     private(set) var duration: Duration = .zero
-    /// The longer of the current wait and the previous one. Unlike `duration`, it includes the previous wait even after
-    /// the index has caught up.
+    /// How long the index has been waiting to reach its target, or the length of the previous wait if that was longer.
+    /// Unlike `duration`, it includes the previous wait even after the index has caught up.
     private(set) var latest: Duration = .zero
-    /// How long the index has been behind without moving.
+    /// How long the tracked log index has been behind its target without advancing.
     private(set) var standstill: Duration = .zero
     private var mark: (index: LogIndex, since: Instant)?
     private var last: Duration = .zero
-    /// Whether the index has been behind at every sample since the last wait ended.
+    /// Whether the tracked log index has been behind the moving target at every sample since it last reached an earlier
+    /// target.
     private var staysBehind: Bool = false
     private var moved: (index: LogIndex, time: Instant) = (.zero, Instant(nanoseconds: 0))
 

@@ -2,13 +2,15 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// Tracks the progress of the WAL thread, and decides when raft's clock pauses for it. See docs/internals/consensus.md.
+/// Tracks the progress of the WAL thread, and decides when raft's clock pauses for a slow write. See
+/// docs/internals/consensus.md.
 struct LogHealth {
     private var stalls: WALStallDetector
     /// The path of the WAL segment that was written last.
     private var file: String
     private var lastWork: Instant
-    /// The time by which the other voters have had as long for their syncs as this member needed for its own.
+    /// After a slow sync, a candidate's clock pauses until this time. That gives the other voters as long to sync their
+    /// votes as this member needed.
     private var votesDue: Instant
 
     init(file: String, now: Instant) {
@@ -30,7 +32,7 @@ struct LogHealth {
     /// How long the WAL thread has been busy with its current work.
     func stall(at now: Instant) -> Duration { stalls.stall(at: now) }
 
-    /// Records work that the WAL thread has finished in the metrics, and logs slow syncs.
+    /// Updates the metrics with a write that the WAL thread has finished, and logs a slow sync.
     mutating func finished(_ completion: WALCompletion, _ context: MemberContext) {
         let took: Duration = stall(at: context.now)
         if took >= context.configuration.heartbeatInterval {
@@ -55,9 +57,10 @@ struct LogHealth {
             ["path": file, "stalled-for": "\(stall.inSeconds)s", "is-leader": "\(context.node.isLeader)"])
     }
 
-    /// Returns whether raft's clock may advance. As in etcd, it pauses during a slow write: the others may be waiting
-    /// for the same storage, so their silence means nothing. A leader keeps ticking if it hears from a quorum. It also
-    /// ticks once the write has outlasted the request timeout, because it may be cut off and must then step down.
+    /// Returns whether raft's clock may advance. As in etcd, it pauses during a slow WAL write. The other members may
+    /// be waiting for the same storage, so their silence means nothing. A leader keeps ticking if it hears from a
+    /// quorum. It also ticks once the write has outlasted the request timeout, because it may be cut off and must then
+    /// step down.
     func allowsTick(_ context: MemberContext) -> Bool {
         let isSlow: Bool = stall(at: context.now) >= context.configuration.heartbeatInterval
         guard isSlow || context.now < votesDue else { return true }

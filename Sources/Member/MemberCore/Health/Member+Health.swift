@@ -22,28 +22,30 @@ extension Member {
             share: Double(backendBacklogBytes) / Double(context.configuration.backendBacklogBytes))
     }
 
-    /// The bytes that have accumulated behind the running backend commit. Even entries that change nothing count,
-    /// because the log keeps them until the next snapshot.
+    /// The bytes that have been applied since the running backend commit began, and that wait in memory for the next
+    /// one. Even entries that change nothing count, because the log keeps them until the next snapshot.
     private var backendBacklogBytes: Int {
         let backend: BufferedBackend = context.applier.backend
         return backend.isCommitting ? max(backend.pendingBytes, entries.bytesSinceFreeze) : 0
     }
 
-    /// Whether large writes must wait for the running backend commit. Otherwise a flood would reach the backlog's
-    /// limit, at which all clients wait. A commit that hangs is left to the ``HealthPolicy``.
+    /// Whether large writes must wait for the running backend commit. Otherwise a flood of them would fill the memory
+    /// for unwritten changes, and then all clients would wait. A commit that hangs is left to the ``HealthPolicy``.
     var isBackendBehind: Bool {
         context.applier.backend.isCommitting
             && backendBacklogBytes + admission.writeBudget.bytes >= context.configuration.backendBacklogBytes / 8 * 5
             && commits.stall(at: context.now) < context.configuration.electionTimeout * 4
     }
 
-    /// Whether the backend's backlog is at its limit, so that no entry is applied until the running commit ends.
+    /// Whether the changes that wait for the backend have reached their memory limit. No entry is then applied until
+    /// the running commit ends.
     var isBackendAtBound: Bool {
         backendBacklogBytes >= context.configuration.backendBacklogBytes
             && !context.configuration.has(.bufferWithoutBound)
     }
 
-    /// Whether the backend's backlog is at its limit, and the queue of committed entries behind it is full too.
+    /// Whether applying has paused because the backend is behind, and the committed entries that wait have reached
+    /// their memory limit too.
     var isApplyQueueFull: Bool { isBackendAtBound && entries.waitingBytes >= context.configuration.logBacklogBytes / 2 }
 
     private var isLogAtBound: Bool {
@@ -51,9 +53,9 @@ extension Member {
             && !context.configuration.has(.bufferWithoutBound)
     }
 
-    /// The type of incoming message that the member drops because it has no memory for more entries, or nil. A WAL that
-    /// is merely slow is bounded by the leader's flow control. A leader that has found no successor must not let its
-    /// followers' proposals grow its memory.
+    /// The type of incoming raft message that the member drops because it has no memory for more entries, or nil. A WAL
+    /// that is merely slow causes no drops, because the leader's flow control limits what arrives. A degraded leader
+    /// that cannot hand over leadership drops its followers' proposals.
     var droppedMessageType: MessageType? {
         let hangs: Bool = log.stall(at: context.now) >= context.configuration.electionTimeout
         guard isApplyQueueFull || isLogAtBound && hangs else { return nil }
@@ -67,7 +69,8 @@ extension Member {
     /// hands out work.
     func limitBacklog() {
         let mayRunAhead: Bool = !isLogAtBound && !context.configuration.has(.waitForOwnDisk)
-        // In quarantine only durable entries are applied: a fetched database must not be ahead of this member's WAL.
+        // A quarantined member applies only durable entries. It may fetch a peer's database to replace its bad data,
+        // and that database must not be ahead of this member's WAL.
         context.node.appliesUnstableEntries = mayRunAhead && context.quarantine == nil
         context.node.reportsReceivedEntries =
             mayRunAhead && log.stall(at: context.now) >= context.configuration.heartbeatInterval && !isApplyQueueFull
@@ -142,7 +145,7 @@ extension Member {
         for sink in watches.endAll() { context.responses.report(.ended(.diskStalled), to: sink) }
     }
 
-    /// Does the leader's part of the health check: summarises the reports, and transfers leadership if it is degraded.
+    /// Summarises the followers' health reports, and transfers leadership if this leader is degraded.
     private func lead(_ own: HealthPolicy.Symptoms, _ others: HealthPolicy.Evidence) {
         let configuration = context.configuration
         let status = context.node.status
@@ -188,10 +191,11 @@ extension Member {
         metrics.isCommitStalled = isCommitStalled
     }
 
-    /// Records how long an iteration took, as measured by the driver.
+    /// Records how long an iteration of the member's loop took, as measured by the caller.
     package func worked(for duration: Duration) {
         health.delays.worked(for: duration)
-        // An entry that takes several iterations to apply also adds to the replay time at the next start.
+        // An entry that is still being applied would be as slow to replay after a restart, so its time counts towards
+        // the next backend commit.
         if !entries.isEmpty { commits.schedule.applied(in: duration) }
     }
 }

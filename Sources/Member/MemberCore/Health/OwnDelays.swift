@@ -5,13 +5,13 @@ internal import Platform
 struct OwnDelays {
     private let tick: Duration
     private let electionTimeout: Duration
-    /// The count and total delay of the current run of late ticks. Three intervals of punctual ticks end the run, and
-    /// so does a long pause, because the other members' reports cover only the recent past.
+    /// The number and total delay of the raft ticks that have recently fired late. Three punctual intervals reset both.
+    /// So does a long pause, because the delay is compared with the peers' reports, which cover only the recent past.
     private var streak: (count: Int, total: Duration) = (0, .zero)
     private var lastLate: Instant = Instant(nanoseconds: 0)
     private var peak: (delay: Duration, until: Instant) = (.zero, Instant(nanoseconds: 0))
-    /// The longest iteration since the last tick. It is not counted as a wait for the CPU, because the same work would
-    /// delay any other leader as much.
+    /// The duration of the member's longest loop iteration since the last tick. This time does not count as waiting for
+    /// the CPU, because the same work would delay any other leader as much.
     private var work: Duration = .zero
 
     init(tick: Duration, electionTimeout: Duration) {
@@ -33,8 +33,8 @@ struct OwnDelays {
     }
 
     mutating func note(_ delay: Duration, at now: Instant) {
-        // Only a delay of at least half the peak replaces it. Syncs and ticks share the peak, and fast samples of one
-        // kind must not hide slow samples of the other.
+        // A new delay replaces the recorded peak only if it is at least half as long. WAL syncs and late ticks share
+        // that peak, and fast samples of one kind must not hide slow samples of the other.
         guard delay + delay >= peak.delay || now >= peak.until else { return }
         peak = (delay, now + electionTimeout + electionTimeout)
     }
@@ -42,8 +42,8 @@ struct OwnDelays {
     /// Returns approximately the longest delay of the last two election timeouts.
     func longest(at now: Instant) -> Duration { now < peak.until ? peak.delay : .zero }
 
-    /// The mean wait for the CPU if at least three waits in a row add up to most of an election timeout, and otherwise
-    /// nil.
+    /// The mean wait for the CPU if the member is starved, and otherwise nil. It is starved when at least three waits
+    /// in a row add up to most of an election timeout.
     var starvation: Duration? {
         let lasts: Bool = streak.count >= 3 && streak.total >= electionTimeout * 0.75
         return lasts ? streak.total / streak.count : nil

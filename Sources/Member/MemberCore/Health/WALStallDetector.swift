@@ -9,7 +9,7 @@ package struct WALStallDetector: Sendable {
     private var outstanding: [(sequence: UInt64, since: Instant)] = []
     /// The time at which the WAL thread last finished work.
     private var progress: Instant
-    /// The stall is reported again when it has lasted this long.
+    /// A hanging WAL write is next logged when it has lasted this long.
     private var nextReport = slow
 
     package init(now: Instant) { progress = now }
@@ -34,7 +34,8 @@ package struct WALStallDetector: Sendable {
         return now - max(oldest.since, progress)
     }
 
-    /// Returns the length of the stall if a report is due: after one second, and then each time it has doubled.
+    /// Returns how long the current WAL write has been hanging, if that should be logged now. It is logged after one
+    /// second, and then each time the duration has doubled.
     package mutating func report(at now: Instant) -> Duration? {
         let stall = stall(at: now)
         guard stall >= nextReport else { return nil }

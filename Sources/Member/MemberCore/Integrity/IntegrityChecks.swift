@@ -9,7 +9,7 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// The result of opening a fetched database on the backend thread.
+/// The result of the backend thread's attempt to install a database that was fetched from a healthy member.
 package enum ReplacedDatabase: Sendable {
     case replaced(InstalledSnapshot)
     /// The database holds the state as of an entry that this member has not applied yet.
@@ -18,19 +18,20 @@ package enum ReplacedDatabase: Sendable {
     case refused(String)
 }
 
-/// Connects the `DataIntegrity` state machine to the member: passes it the facts and events that it needs, and carries
-/// out its decisions about comparisons, alarms, quarantine and resynchronisation.
+/// Connects the member to `DataIntegrity`, the state machine that detects bad data. It passes events in and carries out
+/// the decisions: compare data with peers, raise an alarm, stop serving clients (quarantine), or fetch a healthy
+/// member's database.
 struct IntegrityChecks {
     /// The pending hashes of the store, for clients and for comparisons with peers.
     private(set) var hashes: StoreHashes
     private(set) var state: DataIntegrity
-    /// The database that the backend thread is to put into use.
+    /// A database fetched from a healthy member, which the backend thread is to install in place of this member's.
     var replacement: FetchedDatabase?
-    /// The paths of unneeded fetched databases and of obsolete marker files, which the backend thread is to remove.
+    /// The paths of files that the backend thread is to remove: unused databases from peers, and obsolete marker files.
     var unwantedFiles: [String] = []
-    /// The paths of the empty marker files that the backend thread is to create.
+    /// The paths of empty files that the backend thread is to create, to record across restarts that damage was found.
     var markers: [String] = []
-    /// Whether quarantine has begun and the waiting clients have not been refused yet.
+    /// Whether the member has just been quarantined for bad data, and has yet to refuse its waiting clients.
     var hasEnteredQuarantine = false
 
     init(_ configuration: MemberConfiguration, now: Instant) {
@@ -44,7 +45,7 @@ struct IntegrityChecks {
             now: now)
     }
 
-    /// Passes an event to the state machine and carries out its decisions.
+    /// Passes an event to the `DataIntegrity` state machine, and carries out its decisions.
     private mutating func handle(
         _ context: MemberContext, _ event: (inout DataIntegrity, inout IntegrityStep) -> Void
     ) {
@@ -127,7 +128,7 @@ struct IntegrityChecks {
 // MARK: - Events
 
 extension IntegrityChecks {
-    /// Starts the comparisons that are due, and ends those that got no response.
+    /// Starts the data comparisons with peers that are due, and ends those that got no response.
     mutating func update(_ context: MemberContext) {
         let isNeeded = state.needsUpdate(
             at: context.now, isQuarantined: context.quarantine != nil,
@@ -137,18 +138,19 @@ extension IntegrityChecks {
 
     mutating func compareWithPeers(_ context: MemberContext) { handle(context) { $0.scheduleSelfCheck($1) } }
 
-    /// Handles the network's report about the members' data.
+    /// Handles a message from the network that belongs to a data comparison or repair between members.
     mutating func handle(_ report: CorruptionReport, _ context: MemberContext) {
         handle(context) { $0.received(report, &$1) }
     }
 
-    /// Handles the apply checksums that a peer has sent.
+    /// Handles a peer's checksums of what its recent log entries wrote to its store.
     mutating func received(_ account: PeerChecksums, from member: MemberID, _ context: MemberContext) {
         guard member != context.localID, context.applier.cluster[member] != nil else { return }
         handle(context) { $0.received(account, from: member, &$1) }
     }
 
-    /// Sends new checksums to the peers, and compares when either side has new ones.
+    /// Sends the peers this member's new checksums of what its log entries wrote. Compares the checksums when this
+    /// member or a peer has new ones.
     mutating func compareChecksums(_ context: MemberContext) {
         let own = context.applier.backend.applyChecksum.finished
         guard state.needsComparison(of: own, isQuarantined: context.quarantine != nil) else { return }
@@ -161,25 +163,27 @@ extension IntegrityChecks {
         handle(context) { $0.noteDivergence(found, &$1) }
     }
 
-    /// Forgets the divergence from a peer, because that peer's state was replaced or it has left the cluster.
+    /// Forgets that a peer's data differed from this member's, because the peer's data were replaced or it has left the
+    /// cluster.
     mutating func settleDivergence(with member: MemberID, _ context: MemberContext) {
         handle(context) { $0.settleDivergence(with: member, &$1) }
         assert(!state.divergences.contains { $0.member == member }, "a settled divergence is still reported")
     }
 
-    /// Transfers leadership away if this member leads, because a member in quarantine must not lead.
+    /// Transfers leadership away if this member leads. A member that is quarantined for bad data must not lead.
     mutating func transferLeadership(_ context: MemberContext) {
         let status: Status = context.node.status
         func match(_ id: MemberID) -> LogIndex { status.progress[id]?.match ?? .zero }
-        // Prefer the voter with the longest log, because a quarantined leader sends no snapshot to one that is far
-        // behind.
+        // Prefer the voter with the longest log. A voter that is far behind would need a snapshot, and a leader with
+        // bad data sends none.
         let voters: [MemberID] = context.reachableVoters
             .filter { match($0) > .zero }
             .sorted { (match($1), $0) < (match($0), $1) }
         handle(context) { $0.transferLeadership(among: voters, &$1) }
     }
 
-    /// Restores the quarantine from its mark in the store, at start-up and after the store has been replaced.
+    /// Puts the member back into quarantine if its database is marked as holding wrong data. This runs at start-up and
+    /// after the database has been replaced.
     mutating func restoreQuarantine(_ context: MemberContext) {
         do throws(BackendError) {
             guard let mark = try context.applier.backend.get(MartletKey.quarantine, in: .martlet) else { return }
@@ -192,7 +196,8 @@ extension IntegrityChecks {
 
     // MARK: Damage
 
-    /// Records damage that any thread has found in the backend file, and begins or ends the quarantine for it.
+    /// Records damage that any thread has found in the backend file. Also decides whether the member stops or resumes
+    /// serving clients because of it.
     /// - Parameter known: A description of damage that the file itself does not report.
     mutating func checkForDamage(_ context: MemberContext, known: String? = nil) {
         let found: String? = context.applier.backend.committedVersion.damage ?? known
@@ -226,7 +231,7 @@ extension IntegrityChecks {
         handle(context) { $0.resynchronise(files, &$1) }
     }
 
-    /// Abandons the resynchronisation, because no other member's database is needed now.
+    /// Stops fetching a healthy member's database to replace this member's, because none is needed any more.
     mutating func abandonResync(_ context: MemberContext) { handle(context) { $0.abandonResync(&$1) } }
 
     /// Handles the result of the backend thread's attempt to install the fetched database.
@@ -251,7 +256,7 @@ extension IntegrityChecks {
         handle(context) { $0.storeReplaced(origin: origin, &$1) }
     }
 
-    /// Restarts the pending hashes, because what they have read of the replaced store is invalid.
+    /// Restarts the unfinished hash computations, because the store that they were reading has been replaced.
     mutating func restartHashes(_ context: MemberContext) {
         if hashes.storeReplaced() { hashed(nil, context) }
     }
@@ -272,7 +277,7 @@ extension IntegrityChecks {
         }
     }
 
-    /// Computes a slice of the hashes that are requested.
+    /// Does a limited amount of work on the requested store hashes, and delivers those that are finished.
     mutating func computeHashes(_ context: MemberContext) {
         for completion in hashes.compute(context.applier.store, at: context.now) {
             switch completion.hash {
@@ -283,8 +288,8 @@ extension IntegrityChecks {
                     continue
                 }
                 context.responses.answer(address) { out throws(EtcdError) in
-                    // Check the permission again: the hash covers the state at which it started or restarted after a
-                    // compaction, which is newer than the request.
+                    // Check the client's permission again. The hash covers a newer state than the one at the request,
+                    // because it may have started late or restarted after a compaction.
                     try context.authorizeAgain(.hashKV([]), for: completion.caller)
                     context.applier.store.append(hash, header: context.header, to: &out)
                 }
@@ -306,7 +311,8 @@ extension IntegrityChecks {
         for address in hashes.expire(at: context.now) { context.responses.refuse(address, .timeout) }
     }
 
-    /// Refuses all clients that wait for a hash, and ends the comparison that waits for one.
+    /// Refuses all clients that wait for a hash of the store. Also ends any data comparison with peers that waits for
+    /// one.
     mutating func refuseHashes(_ error: EtcdError, _ context: MemberContext) {
         let removed = hashes.removeAll()
         for address in removed.clients { context.responses.refuse(address, error) }

@@ -4,13 +4,14 @@ internal import MartletBackend
 internal import MartletMembership
 internal import Platform
 
-/// Schedules a comparison of this member's data with its peers' when a peer connects, and after each scrub. The peer
-/// may have been restored from a backup under the same IDs, which raft cannot detect.
+/// Schedules a comparison of this member's data with its peers' when a peer connects, and after each full verification
+/// of the backend file. A connecting peer may have been restored from a backup under the same IDs, which raft cannot
+/// detect.
 struct PeerContact {
-    /// The delay before a comparison, which lets this member catch up and the other peers connect.
+    /// The delay before data are compared with the peers. It lets this member catch up and the other peers connect.
     private static let delay: Duration = .seconds(1)
-    /// The average read rate that a flapping link may cause. It is limited because each comparison reads the whole
-    /// store.
+    /// The average read rate that data comparisons may cause. Each one reads the whole store, and a flapping link would
+    /// otherwise trigger them constantly.
     private static let bytesPerSecond: Int = 16 << 20
 
     private var due: Instant?
@@ -26,7 +27,8 @@ struct PeerContact {
         let peers: [MemberID] = context.applier.cluster.members.map(\.id).filter {
             context.peers.activity(of: $0) != nil
         }
-        // It takes two others to prove a member wrong. Releases of etcd differ in what they hash.
+        // It takes two peers to prove a member's data wrong. They must run Martlet, because releases of etcd differ in
+        // what they hash.
         guard peers.count >= 2, peers.allSatisfy(context.peers.isMartlet) else { return false }
         self.due = nil
         earliest = context.now + .seconds(context.applier.backend.sizeInUse / Self.bytesPerSecond)

@@ -3,7 +3,7 @@ internal import MartletMVCC
 internal import Platform
 
 /// Computes hashes of the store for clients (`HashKV`) and for the member's own checks. A hash reads every row, so the
-/// hashes are computed one at a time, one slice per iteration.
+/// hashes are computed one at a time, in short slices between other work.
 ///
 /// Invariants: (1) at most `limit` clients wait; (2) a hash for the member's own check begins when it is requested.
 struct StoreHashes {
@@ -28,11 +28,12 @@ struct StoreHashes {
         var request: [UInt8]
         var begun: Instant
         var deadline: Instant
-        /// The computation in progress. It is nil before the first slice, and after the store has been replaced.
+        /// The computation in progress. It is nil before hashing has begun, and after the store has been replaced.
         var run: HashRun?
     }
 
-    /// The time between the starts of two slices. Each slice gets its own iteration, so requests are served in between.
+    /// Hashing runs in short slices, so that requests are served in between. This is the time between the starts of two
+    /// slices.
     private static let pause: Duration = .microseconds(100)
 
     /// The requested hashes, in order. Only the first one is being computed.
@@ -47,7 +48,7 @@ struct StoreHashes {
         nextSlice = now
     }
 
-    /// The time at which the next slice is due, or nil while no hash is requested.
+    /// The time at which hashing should continue, or nil while no hash is requested.
     var due: Instant? { waiting.isEmpty ? nil : nextSlice }
 
     /// Queues a client's request for a hash.
@@ -63,8 +64,8 @@ struct StoreHashes {
         return true
     }
 
-    /// Requests the hash of the store as it is now, for the member's own check. The hash that a compaction recorded is
-    /// no substitute, because it was taken before that compaction had finished.
+    /// Requests the hash of the store as it is now, to compare it with the peers' hashes. The hash that a compaction
+    /// recorded is no substitute, because it was taken before that compaction had finished.
     mutating func requestOwn(_ store: KeyValueStore, at now: Instant) throws(StoreError) {
         assert(!waiting.contains { $0.requester == .check }, "two own hashes at once")
         let run = try store.beginHash(0)
@@ -76,12 +77,12 @@ struct StoreHashes {
     private mutating func append(_ hash: Waiting, at now: Instant) {
         assert(hash.requester != .check || hash.run != nil, "an own hash is of the store at the time of its request")
         waiting.append(hash)
-        // Start at once if nothing else waits, because most hashes need only one slice.
+        // Start at once if nothing else waits, because most hashes need only one call of `compute`.
         if waiting.count == 1 { nextSlice = now }
     }
 
-    /// Computes a slice.
-    /// - Returns: the hashes that are complete or have failed, in the order of the requests.
+    /// Does a limited amount of work on the requested hashes.
+    /// - Returns: The hashes that are complete or have failed, in the order of the requests.
     mutating func compute(_ store: KeyValueStore, at now: Instant) -> [Completion] {
         var results: [Completion] = []
         while var first = waiting.first, now >= nextSlice {
@@ -117,8 +118,9 @@ struct StoreHashes {
     /// Removes and returns the clients whose deadline has passed.
     mutating func expire(at now: Instant) -> [RequestToken] { removeClients { now >= $0.deadline } }
 
-    /// Restarts the clients' hashes and drops the member's own, because the store that they read has been replaced.
-    /// - Returns: Whether a hash for the member's own check was dropped.
+    /// Restarts the hashes for clients, because the store that they were reading has been replaced. A hash for
+    /// comparing data with the peers is dropped instead.
+    /// - Returns: Whether such a hash was dropped.
     mutating func storeReplaced() -> Bool {
         let count = waiting.count
         waiting.removeAll { $0.requester == .check }
@@ -128,7 +130,7 @@ struct StoreHashes {
     }
 
     /// Drops all pending hashes.
-    /// - Returns: The clients that were waiting, and whether a hash for the member's own check was dropped.
+    /// - Returns: The clients that were waiting, and whether a hash for comparing data with the peers was dropped.
     mutating func removeAll() -> (clients: [RequestToken], isOwnDropped: Bool) {
         let clients = removeClients { _ in true }
         assert(waiting.count <= 1, "two own hashes at once")

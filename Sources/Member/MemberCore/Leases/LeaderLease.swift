@@ -4,19 +4,21 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// The leader's own lease, which lets it acknowledge renewals of client leases without asking a quorum. The next leader
-/// covers the lease's validity by adding a grace period to every client lease. Reads do not use it. The reasoning is in
-/// docs/internals/member.md, and the message fields are in docs/formats/peer.md.
+/// The leader's own lease, which lets it acknowledge renewals of client leases without asking a quorum. This is safe
+/// because the next leader extends every client lease by a grace period that outlasts the leader's lease. Reads do not
+/// use the leader's lease. The reasoning is in docs/internals/member.md, and the message fields are in
+/// docs/formats/peer.md.
 ///
 /// Invariants:
-/// 1. A quorum was still in `term` after `end` minus the validity, so every later leader starts the clock of the client
-///    leases after that time.
-/// 2. The validity is no longer than the grace period of any member.
+/// 1. The leader's lease runs until `end`, and a quorum was still in `term` after the lease began. Every later leader
+///    therefore starts the clocks of the client leases after that beginning.
+/// 2. The leader's lease is no longer than the grace period of any member.
 struct LeaderLease {
-    /// The minimum grace period of any member. A validity of up to this length is safe without any report from peers.
+    /// The least time by which any new leader extends the client leases. The leader's own lease may last this long
+    /// without knowing the peers' election timeouts.
     private static let minimumGrace: Duration = .seconds(1)
-    /// The length of a heartbeat's timestamp: the send time, plus one byte that distinguishes it from raft's own 8-byte
-    /// context.
+    /// The bytes that the leader appends to a heartbeat's context. Eight hold the send time, and one more distinguishes
+    /// them from raft's own 8-byte context.
     private static let stampBytes: Int = 9
     /// The bit position of the election timeout in a message's `rejectHint`.
     private static let timeoutShift: UInt64 = 40
@@ -30,8 +32,8 @@ struct LeaderLease {
     private var confirmations: [MemberID: Instant] = [:]
     private var end: Instant?
     private var lastStamp: Instant?
-    /// The lease is not used until this time, because a transfer to an etcd member may be in progress. etcd drops its
-    /// grace period at a client lease's first renewal.
+    /// The leader does not rely on its own lease until this time, because leadership may be moving to an etcd member. A
+    /// new leader extends the client leases to outlast this lease, but etcd drops that extension at the first renewal.
     private var suspendedUntil: Instant?
 
     func isValid(_ context: MemberContext) -> Bool {
@@ -39,9 +41,9 @@ struct LeaderLease {
         return context.now < end && context.now >= suspendedUntil ?? context.now
     }
 
-    /// Returns the grace period that this member adds to each client lease when it becomes the leader. The former
-    /// leader may have relied on a longer timeout that this member had before a restart, but never on one above that of
-    /// another member.
+    /// Returns the time by which this member extends each client lease when it becomes the leader. It must outlast the
+    /// former leader's own lease. That lease may rest on a longer election timeout that this member had before a
+    /// restart, but it never exceeds another member's timeout.
     func grace(_ context: MemberContext) -> Duration {
         let own: Duration = context.configuration.electionTimeout
         if context.configuration.has(.assumeEqualTimeouts) { return own }
@@ -74,7 +76,8 @@ struct LeaderLease {
         message.context.append(0)
     }
 
-    /// Takes from a peer's message what ``stamp(_:_:)`` has added, before raft sees it.
+    /// Reads the election timeout and the heartbeat send time that ``stamp(_:_:)`` put into a message, before raft sees
+    /// it.
     mutating func receive(_ message: inout Message, _ context: MemberContext) {
         guard message.carriesElectionTimeout else { return }
         var sent: Instant?
@@ -103,8 +106,9 @@ struct LeaderLease {
     private mutating func updateEnd(_ context: MemberContext) {
         let members = context.applier.cluster.members
         let own: Duration = context.configuration.electionTimeout
-        // A member that has never reported learns a long enough timeout from its voters, unless one of them has never
-        // reported either. Learners count, since they may be promoted within the validity.
+        // The next leader may be a member whose election timeout is unknown here. It learns a long enough timeout from
+        // its voters, unless one of their timeouts is unknown here too. Learners count, because they may be promoted
+        // while this leader's lease lasts.
         let unheard: Int = members.count { $0.id != context.localID && timeouts[$0.id] == nil }
         var validity: Duration = min(
             own, max(unheard > 1 ? .zero : shortestReported(context) ?? own, Self.minimumGrace))

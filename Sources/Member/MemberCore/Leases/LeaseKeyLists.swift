@@ -27,7 +27,7 @@ struct LeaseKeyLists {
         }
     }
 
-    /// The priority of a list: the one with fewer keys left goes first, and among equals the older one.
+    /// The order in which unfinished responses are built: fewest keys left first, and among equals the oldest.
     private struct Turn: Comparable {
         let keysLeft: Int
         let arrival: Int
@@ -35,12 +35,13 @@ struct LeaseKeyLists {
         static func < (a: Turn, b: Turn) -> Bool { (a.keysLeft, a.arrival) < (b.keysLeft, b.arrival) }
     }
 
-    /// The unfinished lists. `turns` and `deadlines` refer to them by their positions in this array.
+    /// The responses whose key lists are unfinished. `turns` and `deadlines` refer to them by their positions in this
+    /// array.
     private var slots: [List?] = []
     private var freeSlots: [Int] = []
     private var slotOfRequest: [RequestToken: Int] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
-    /// The deadlines of the lists that still wait for their first step. A list that has made progress is always
+    /// The deadlines of the queued responses on which work has not resumed yet. Once it has, a response is always
     /// finished.
     private var deadlines: IndexedPriorityQueue<Instant> = IndexedPriorityQueue()
     private var arrivals: Int = 0
@@ -55,7 +56,8 @@ struct LeaseKeyLists {
         checksRights: Bool = false, _ context: MemberContext
     ) {
         let list: List = List(waiter, checksRights: checksRights, keys: keys, count: count)
-        // A forwarded request gets a new deadline, because its own one second is meant only for the read index.
+        // A request that another member has forwarded gets a new deadline. Its original one, of one second, is meant
+        // only for the read index.
         let isForwarded: Bool = waiter.request.isForwarded
         let deadline: Instant? = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
@@ -108,8 +110,7 @@ struct LeaseKeyLists {
         }
     }
 
-    /// Appends keys to the list's message until the budget `left` is spent, and returns whether the message is
-    /// finished.
+    /// Appends keys to the response in `list`, as many as `left` allows, and returns whether the response is finished.
     private static func extend(_ list: List, _ left: inout Int, _ context: MemberContext) throws(EtcdError) -> Bool {
         var keys: [[UInt8]] = []
         while left > 0, let key = list.keys.next() {
@@ -124,7 +125,7 @@ struct LeaseKeyLists {
         return left > 0 || list.waiter.request.responseLimit.map { list.message.count > $0 } ?? false
     }
 
-    /// Cancels a list, and returns false if none is being built for this request.
+    /// Stops building the list of keys for a request, and returns false if none is being built.
     mutating func cancel(_ address: RequestToken) -> Bool {
         guard let slot = slotOfRequest[address] else { return false }
         remove(slot)

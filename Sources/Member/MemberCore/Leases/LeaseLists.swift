@@ -35,7 +35,8 @@ struct LeaseLists {
 
     private var list: List?
     private var waiting: [Client] = []
-    /// The clients that have neither cancelled nor been answered. Any other client is skipped when it is next in line.
+    /// The clients that still wait for a list of leases. A queued client that is not in this set has cancelled or been
+    /// answered, and is skipped.
     private var pending: Set<RequestToken> = []
 
     @inline(__always) var isEmpty: Bool { list == nil && waiting.isEmpty }
@@ -45,7 +46,8 @@ struct LeaseLists {
         pending.insert(address)
     }
 
-    /// Runs one step of building the list. The list is ordered by expiry on the leader, and by ID on other members.
+    /// Runs one step of building the list of all leases. The list is ordered by expiry on the leader, and by ID on
+    /// other members.
     mutating func step(_ lessor: Lessor, _ context: MemberContext) {
         guard !isEmpty else { return }
         var list: List = self.list.take() ?? begin(context)
@@ -70,7 +72,8 @@ struct LeaseLists {
         if !list.clients.isEmpty, !pending.isEmpty { self.list = list }
     }
 
-    /// Begins a list for the waiting clients. The list shows the current state, so their rights are checked again.
+    /// Begins a list of all leases for the waiting clients. It shows a newer state than they were authorized against,
+    /// so their rights are checked again.
     private mutating func begin(_ context: MemberContext) -> List {
         var list: List = List(
             clients: [], users: [], begun: context.now, unsorted: context.applier.store.leasesByID.keys.makeIterator())
@@ -114,7 +117,7 @@ struct LeaseLists {
         return users.count + context.applier.store.checkedLeaseKeys - before
     }
 
-    /// Cancels a client's request, and returns false if it waits for no list.
+    /// Cancels a client's request for the list of leases, and returns false if no such request is waiting.
     mutating func cancel(_ address: RequestToken) -> Bool {
         guard pending.remove(address) != nil else { return false }
         if pending.isEmpty {

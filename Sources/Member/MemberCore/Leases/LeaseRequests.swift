@@ -112,8 +112,8 @@ package struct LeaseWaiter: Sendable, Equatable {
     var forwardedAt: Int64?
 }
 
-/// Holds the renewals of leases that have expired. They wait because it is certain that such a lease is gone only when
-/// its revocation has been applied.
+/// Holds the renewals of leases that have expired. They are answered once the lease's revocation has been applied,
+/// because only then is the lease certainly gone.
 struct RenewalsOfExpiredLeases {
     private var byLease: [LeaseID: [LeaseWaiter]] = [:]
 

@@ -62,7 +62,8 @@ struct Leases {
         continuePromotion(context)
     }
 
-    /// Whether the next iteration is due at once, to continue loading the leases on a new leader or to revoke more.
+    /// Whether the member should run again at once, because a new leader is still loading the leases or more expired
+    /// ones can be revoked.
     var hasWork: Bool { lessor.isPromoting || lessor.mayRevokeMore }
 
     mutating func continuePromotion(_ context: MemberContext) {
@@ -91,10 +92,10 @@ struct Leases {
 
     /// Proposes revocations of expired leases, and lease checkpoints for long-lived ones.
     ///
-    /// Raft accepts these proposals in this iteration or not at all, because a follower would forward them to a leader
-    /// under which the lease may have been renewed. A dropped proposal becomes due again later.
-    /// - Parameter waitingReads: The number of requests that wait for a read index. From half of their limit on, an
-    ///   event loop may leave further renewals unread.
+    /// These proposals are never queued. If this member became a follower, it would forward them to a new leader, which
+    /// may have renewed the lease. A dropped proposal becomes due again later.
+    /// - Parameter waitingReads: The number of requests that wait for a read index. Above half of
+    ///   `ClientLimits.renewalsPerLoop`, further renewals may be waiting unread on their streams.
     mutating func proposeDue(waitingReads: Int, _ context: MemberContext) {
         if waitingReads > ClientLimits.renewalsPerLoop / 2 { lessor.renewalsAreDelayed(at: context.now) }
         let due = lessor.takeDue(at: context.now, revocationsPerPass: Self.revocationsPerPass(context))
@@ -110,10 +111,11 @@ struct Leases {
         if numbers != nil { for checkpoint in due.checkpoints.joined() { lessor.proposed(checkpoint) } }
     }
 
-    /// Returns how many revocations the cluster's etcd members can apply in one pass, or nil if it has none.
+    /// Returns how many expired leases may be revoked per expiry check without overloading the cluster's etcd members,
+    /// or nil if it has none.
     ///
     /// etcd commits its backend, with two syncs, for each entry that deletes anything, and refuses clients while many
-    /// entries wait. It does not report what it has applied, so this member's own disk stands in for its disk.
+    /// entries wait. It does not report its progress, so the estimate uses this member's own sync times.
     private static func revocationsPerPass(_ context: MemberContext) -> Int? {
         guard context.peers.hasEtcd, context.node.isLeader else { return nil }
         let syncs = context.metrics.walFsync
@@ -158,9 +160,9 @@ struct Leases {
         forward(waiter, context)
     }
 
-    /// Handles a request that has reached the leader. It is answered at once if the lease is known and the leader's own
-    /// lease is valid. Otherwise a renewal still extends its lease now, and only the answer waits; that is safe because
-    /// a deposed leader revokes nothing.
+    /// Handles a lease renewal or TTL request on the leader. It is answered at once if the lease is known and a quorum
+    /// has recently confirmed this leader. Otherwise the answer waits, but a renewal still extends the lease now. That
+    /// is safe because a deposed leader revokes nothing.
     /// - Returns: False if the request has to wait for a read index.
     mutating func arrived(_ waiter: LeaseWaiter, _ context: MemberContext) -> Bool {
         if context.configuration.has(.extendAfterReadIndex) { return false }
@@ -196,7 +198,8 @@ struct Leases {
         case .checkpointed:
             lessor.extend(id, at: context.now)
             let message = InternalRequestEncoder.leaseCheckpoint([LeaseCheckpoint(id: id, remaining: 0)])
-            // Raft takes no proposal during a transfer. The renewal then goes to whichever member leads next.
+            // Raft takes no proposal during a leadership transfer. The renewal then goes to whichever member leads
+            // next.
             guard let number = context.proposeAsLeader([(.leaseCheckpoint, message)])?.first else {
                 return forward(waiter, context)
             }
@@ -274,7 +277,7 @@ struct Leases {
             checksRights: context.applier.auth.isEnabled, context)
     }
 
-    /// Refuses the expired requests, and resends those that have not reached a leader.
+    /// Refuses the lease requests that have timed out, and resends those that have not reached a leader.
     /// - Returns: The requests that this member answers itself, because it is now the leader.
     mutating func retry(_ context: MemberContext) -> [LeaseWaiter] {
         assert(

@@ -5,25 +5,27 @@ internal import MartletMVCC
 internal import Platform
 internal import RaftCore
 
-/// The queue of committed entries that wait to be applied, in order. An entry that compares or deletes many keys
-/// continues in the next iteration while later entries wait, so that the member can serve peers and clients meanwhile.
+/// The queue of committed entries that wait to be applied, in order. An entry that compares or deletes many keys is
+/// applied in several steps, so that the member can serve peers and clients in between. Later entries wait for it.
 struct CommittedEntries {
-    /// The units of ``ReadBudget`` that every entry may use, however much the entries before it have read.
+    /// The keys and rows (``ReadBudget`` units) that every entry may read at once, however much earlier entries have
+    /// read.
     ///
-    /// A deferred read runs at an old revision, and pays for each key in its range that was created or deleted since.
-    /// Without this guarantee, each waiter in a burst for one lock would delay the next ones further.
+    /// A read that is put off runs at an old revision, and must step over each key in its range that was created or
+    /// deleted since. Without this minimum, each client in a burst of requests for one lock would slow down the next.
     private static let guaranteedUnits: Int = 64
 
     private var batches: [ApplyWork] = []
     /// The number of entries of the first batch that have been applied.
     private var applied = 0
-    /// The read budget that is left for applying entries in this iteration.
+    /// How many more keys and rows the entries may read before applying yields to other work.
     var budget = ReadBudget(units: 0)
-    /// The units with which this iteration's budget began; `refilledUnits` counts those added to it since.
+    /// The size of `budget` at the start of this iteration of the member's loop. `refilledUnits` counts what has been
+    /// added since, to give each entry its minimum.
     private var sliceUnits: Int = 0
     private var refilledUnits: Int = 0
-    /// Whether no further entry may be applied in this iteration. The backend can commit only between entries, so
-    /// back-to-back large deletions would otherwise block every commit.
+    /// Whether applying pauses until the next iteration of the member's loop. The backend can commit only between
+    /// entries, so back-to-back large deletions would otherwise block every commit.
     var yieldsToCommit: Bool = false
     /// The bytes of the entries applied since the last snapshot began.
     var bytesSinceSnapshot = 0
@@ -38,10 +40,11 @@ struct CommittedEntries {
 
     var isEmpty: Bool { batches.isEmpty }
 
-    /// Whether the entries' guaranteed reads have used as much as the budget itself, so that applying must pause.
+    /// Whether applying must pause. Each entry may read a little even when the budget is spent, and these extras now
+    /// exceed the budget itself.
     var isSliceOver: Bool { refilledUnits > sliceUnits }
 
-    /// Sets a fresh read budget for the entries that this iteration applies.
+    /// Resets how many keys and rows the entries may read before applying yields to other work.
     mutating func beginSlice(units: Int) {
         budget = ReadBudget(units: units, partSize: ClientLimits.applyPartBytes)
         budget.dividesWrites = true

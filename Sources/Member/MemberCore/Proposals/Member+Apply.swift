@@ -28,14 +28,14 @@ extension Member {
         }
     }
 
-    /// Whether the next committed entry is left for a later iteration.
+    /// Whether applying must pause before `entry`, the next committed one.
     private func mustWait(_ entry: Entry) -> Bool {
         isBackendAtBound || entries.yieldsToCommit || entries.isSliceOver
             || entry.type == .confChange && isMembershipChangeHeld
     }
 
-    /// Applies everything that is committed, however long it takes: the store is about to be replaced, and the new one
-    /// has to reach the same entry.
+    /// Applies all committed entries, however long that takes. The store is about to be replaced, and its replacement
+    /// must continue from the same entry.
     func finishApplying() {
         guard !entries.isEmpty else { return }
         entries.liftBudget()
@@ -43,7 +43,7 @@ extension Member {
         precondition(entries.isEmpty || context.failure != nil, "an entry would be applied to the new store alone")
     }
 
-    /// Finishes a large deletion, so that the backend can commit.
+    /// Finishes a large deletion that is half applied, so that the backend can commit.
     func finishWrite() {
         guard context.applier.store.isWriting else { return }
         entries.liftBudget()
@@ -51,7 +51,7 @@ extension Member {
     }
 
     /// Applies one committed entry.
-    /// - Returns: False if the entry has no visible effect yet, and has to be continued in the next iteration.
+    /// - Returns: False if the entry has no visible effect yet, and has to be continued by a later call.
     private func apply(_ entry: Entry) throws(MemberError) -> Bool {
         switch entry.type {
         case .normal: return try applyCommand(entry)
@@ -82,10 +82,12 @@ extension Member {
         }
         if applied.isSkipped {
             integrity.entrySkipped(entry.index, context)
-            // Refuse the waiting clients now, because the next entry is applied to a state that no other member has.
+            // This member has skipped the entry, so its data now differ from the other members'. Refuse the waiting
+            // clients before the next entry is applied.
             refuseClientsInQuarantine()
         }
-        // Release the write budget only now, even if the client has given up: the write has delayed others until now.
+        // The write counts as in flight until now, even if its client has given up, because it has delayed other writes
+        // until now.
         admission.writeBudget.end(applied.requestID)
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
@@ -95,12 +97,12 @@ extension Member {
             return true
         }
         if let reads = applied.reads {
-            // The reads get a new deadline, since the request timeout covers only the wait for the quorum. A client
-            // that gives up cancels the reads.
+            // The transaction's remaining reads get a new deadline, because the request timeout covers only the wait
+            // for the quorum. A client that gives up cancels them.
             finish(reads, for: waiter, until: context.latestEndOfRead)
         } else if case .client(let address) = waiter {
             answer(applied, address)
-            // The response to a physical compaction is sent later, and without the durations of the stages.
+            // The response to a physical compaction is sent later, and without the timing of its log entry.
             if !applied.waitsForCompaction { reportStages(of: entry.index, since: since, to: address) }
         } else {
             complete(waiter, applied)
@@ -117,7 +119,8 @@ extension Member {
         }
     }
 
-    /// Answers the client of a change; a physical compaction waits until the history is gone from the backend file.
+    /// Answers the client whose write has been applied. The response to a physical compaction is held until the history
+    /// is gone from the backend file.
     private func answer(_ applied: AppliedEntry, _ address: RequestToken) {
         assert(applied.reads == nil, "the response lacks the reads that are left")
         switch applied.outcome {
@@ -132,7 +135,7 @@ extension Member {
         }
     }
 
-    /// Completes the request that has waited for the entry, for any waiter other than a client's plain write.
+    /// Completes the request that waited for an applied entry. Ordinary client writes are handled by `answer` instead.
     private func complete(_ waiter: RequestsAwaitingApply.Waiter, _ applied: AppliedEntry) {
         switch waiter {
         case .client: preconditionFailure("answered before")
@@ -157,7 +160,8 @@ extension Member {
         }
     }
 
-    /// Adds the duration of each stage to the response to a slow write, or to any write if all are traced.
+    /// Attaches to a write's response the times at which its entry was appended, synced and committed. This is done for
+    /// slow writes, or for all if `reportsStages` is set.
     private func reportStages(of index: LogIndex, since: Instant, to address: RequestToken) {
         guard
             context.configuration.reportsStages || context.now - since >= context.configuration.slowRequest,

@@ -4,11 +4,12 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 package import MartletMembership
 
-// Some transactions are applied by older releases of etcd, but refused by this or other releases
-// (docs/internals/compatibility.md).
+// These methods keep a cluster with older etcd members consistent. Those members apply some transactions that newer
+// releases refuse (docs/internals/compatibility.md).
 extension MemberContext {
-    /// Whether a client's transaction must be proposed inside another one, so that all members check its ranges.
-    /// - Throws: the error for the client, if older members would apply what this one refuses.
+    /// Returns whether a client's transaction must be wrapped in an outer one. Up to etcd 3.6, only that makes every
+    /// member check its ranges for compacted or future revisions.
+    /// - Throws: The error for the client if older members would apply what this one refuses.
     func mustNest(_ txn: [UInt8]) throws(EtcdError) -> Bool {
         let mayDropRanges =
             applier.cluster.members.count > 1
@@ -22,9 +23,10 @@ extension MemberContext {
         return isNested
     }
 
-    /// Chooses the form of simple tokens that all other members accept.
+    /// Chooses which log index a simple token carries, so that all other members accept the token. This changed in etcd
+    /// 3.5.3.
     func chooseTokenForm() {
-        // Only the versions of etcd members matter, because every Martlet accepts the older form.
+        // Only the versions of etcd members matter, because every Martlet also accepts the older form of simple tokens.
         let oldest = applier.cluster.members.filter { !peers.isMartlet($0.id) }
             .compactMap { peers.version(of: $0.id).flatMap { try? SemanticVersion(parsing: $0) } }.min()
         let isNew = oldest.map { $0 >= SemanticVersion(major: 3, minor: 5, patch: 3) } ?? false

@@ -5,12 +5,12 @@ package import MartletEtcdProto
 package import MartletLeasing
 internal import MartletMVCC
 
-/// The kinds of proposals, of clients and of the member itself.
+/// The kind of request in a log entry, whether a client or the member itself has proposed it.
 package typealias ProposalKind = InternalRequest.Kind
 
 extension InternalRequest.Kind {
-    /// Returns the encoded `InternalRaftRequest` that carries `message`, with the ID under which the request waits for
-    /// its result.
+    /// Returns the encoded `InternalRaftRequest` that carries `message`. `requestID` matches the applied entry with the
+    /// request that waits for it.
     /// - Parameter identity: The client's identity, while authentication is on.
     package func entry(
         _ message: [UInt8], requestID: UInt64, identity: ClientIdentity = .anonymous

@@ -5,19 +5,20 @@ internal import MartletEtcdProto
 internal import Platform
 internal import RaftCore
 
-/// Collects an iteration's entries so that they are proposed together, and tracks the requests that wait until their
-/// entries are applied.
+/// Collects new log entries so that they are proposed together, and tracks the requests that wait until their entries
+/// are applied.
 ///
 /// Invariant: each queued entry has an ID.
 struct Proposals {
-    /// The queued entries. They stay beyond their iteration only while raft has no leader to take them.
+    /// The entries that are not proposed yet. They are normally proposed at once, and stay here only while raft has no
+    /// leader to take them.
     private var entries: [[UInt8]] = []
     private var ids: [UInt64] = []
     var awaitingApply = RequestsAwaitingApply()
     /// The ID of the last request that raft accepted, and the term in which it did.
     private var lastSubmitted: (id: UInt64, term: Term)?
-    /// The ID of the last request that raft accepted in an earlier term. It is cleared once the deadlines of those
-    /// requests have been shortened.
+    /// The ID of the last request that raft accepted in an earlier term. Requests up to this ID may have been lost with
+    /// the former leader. It is cleared once their deadlines have been shortened.
     private var lastOfFormerTerms: UInt64?
 
     /// The number of entries that wait for a leader.
@@ -58,8 +59,8 @@ struct Proposals {
         lastSubmitted = nil
     }
 
-    /// Shortens to `deadline`, once, the deadlines of the client writes that raft accepted before `term`. This relies
-    /// on request IDs increasing.
+    /// Shortens the deadlines of the client writes that raft accepted before `term`. Each write is shortened only once.
+    /// This relies on request IDs increasing.
     mutating func limit(before term: Term, to deadline: Instant) {
         noteTerm(term)
         if let last = lastOfFormerTerms.take() { awaitingApply.limitClients(through: last, to: deadline) }
@@ -93,11 +94,12 @@ extension MemberContext {
         }
     }
 
-    /// Shortens the deadlines of writes that went to a former leader. Such a write is lost if it was not applied with
-    /// the new leader's first entry, unless a member is still forwarding it. Its client thus learns early that the
-    /// outcome is unknown.
+    /// Shortens the deadlines of writes that went to a former leader, so that their clients learn early that the
+    /// outcome is unknown. Such a write is lost if it was not applied by the new leader's first entry, unless a member
+    /// is still forwarding it.
     ///
-    /// Priority transfers are exempt: they cross sites, where forwarding a large write takes many round trips.
+    /// Deadlines stay unchanged after a transfer for `--leader-priority`. Such transfers cross sites, where forwarding
+    /// a large write takes many round trips.
     func limitProposalsOfFormerTerms() {
         guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed, health.handedOverTerm != node.term else {
             return

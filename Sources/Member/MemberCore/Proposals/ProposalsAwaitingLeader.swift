@@ -2,9 +2,9 @@ internal import Base
 internal import Platform
 internal import RaftCore
 
-/// Holds the proposals that followers forward while leadership is changing. Raft drops them, and their clients would
-/// wait for a timeout: a follower cannot resend a proposal, since it cannot know that the first copy is lost. So the
-/// member that received the proposal keeps it, and passes it on once.
+/// Holds the proposals that followers forward while leadership is changing, and passes each on once. Raft would drop
+/// them, and their clients would wait for a timeout. A follower cannot resend a proposal itself, because it cannot know
+/// that the first copy is lost.
 struct ProposalsAwaitingLeader {
     private static let byteLimit: Int = 64 << 20
     /// The memory overhead that is counted for each entry in addition to its data.

@@ -11,7 +11,8 @@ package struct RequestsAwaitingApply {
         case nestedTxn(RequestToken)
         /// A client that waits for a change of the membership.
         case membership(RequestToken, MembershipAnswer)
-        /// A lease renewal that waits until a lease checkpoint has reset the lease's remaining time.
+        /// A lease renewal that waits for a lease checkpoint entry, which resets the remaining TTL stored for the
+        /// lease.
         case renewal(LeaseWaiter)
         /// A client that has started or cancelled a downgrade.
         case downgrade(RequestToken)

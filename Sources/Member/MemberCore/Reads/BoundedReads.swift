@@ -5,8 +5,8 @@ public import Platform
 
 /// The age of a member's state, and the limit that a client sets for it.
 ///
-/// `asOf` is the start of the newest read-index round whose index is applied: the state contains every change that any
-/// member acknowledged before then.
+/// `asOf` is the time at which the member requested the newest read index that it has since applied. The state contains
+/// every change that any member acknowledged before then.
 public struct StateAge: Sendable, Equatable {
     public var asOf: Instant
     public var limit: Duration
@@ -16,10 +16,10 @@ public struct StateAge: Sendable, Equatable {
         self.limit = limit
     }
 
-    /// Whether a response from this state may be sent at `now`.
+    /// Whether the state is still within the client's staleness limit at `now`.
     public func isKept(at now: Instant) -> Bool { now - asOf <= limit }
 
-    /// The error that the client gets if the limit is exceeded.
+    /// The error that the client gets if its staleness limit is exceeded.
     public func refusal(at now: Instant) -> EtcdError {
         .tooStale(age: now - asOf, limit: limit, reason: "the answer was held up")
     }
@@ -41,8 +41,8 @@ extension EtcdError {
     }
 }
 
-/// Reads with a staleness limit that wait until the state is confirmed again. They share the rounds of the linearizable
-/// reads, and can use a round that began before they arrived.
+/// Reads with a staleness limit that wait for a read index, because the member's state may be too old. They share read
+/// index requests with the linearizable reads, and can use one that was sent before they arrived.
 package struct BoundedReads {
     package struct Read: Sendable {
         package var address: RequestToken
@@ -89,8 +89,9 @@ package struct BoundedReads {
         shortestLimit = min(shortestLimit ?? read.limit, read.limit)
     }
 
-    /// Returns whether a waiting read needs a new read-index round.
-    /// - Parameter newest: The start of the newest round that is not applied yet, or nil if there is none.
+    /// Returns whether a waiting read needs a new read index request.
+    /// - Parameter newest: The send time of the newest request whose read index is not applied yet, or nil if there is
+    ///   none.
     package func needsRound(after newest: Instant?, at now: Instant) -> Bool {
         guard let shortestLimit else { return false }
         return newest.map { now - $0 > shortestLimit } ?? true
@@ -123,7 +124,7 @@ package struct BoundedReads {
         return taken
     }
 
-    /// Checks the cached bounds against the waiting reads. Takes O(waiting), in debug builds only.
+    /// Checks `earliestDeadline` and `shortestLimit` against the waiting reads. Takes O(waiting), in debug builds only.
     private func checkInvariants() {
         assert((earliestDeadline == nil) == waiting.isEmpty, "the member wakes for no read, or for none that waits")
         assert(

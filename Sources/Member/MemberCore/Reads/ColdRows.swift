@@ -4,9 +4,11 @@ internal import MartletBackend
 internal import MartletMVCC
 internal import Platform
 
-/// A request to bring the rows that reads wait for into memory. It runs on a thread that may block on the disk.
+/// A job that loads rows of the backend file into memory for waiting reads. It runs on a thread that may block on the
+/// disk.
 package struct RowFetch: Sendable {
-    /// The maximum bytes that are fetched for one read, which is more than one slice of that read consumes.
+    /// The maximum bytes that are loaded from disk for one read. This is more than the read consumes before it next
+    /// yields.
     private static let bytesOfEachRead: Int = 1 << 20
 
     fileprivate let version: StoredVersion
@@ -20,25 +22,25 @@ package struct RowFetch: Sendable {
     }
 }
 
-/// Detects reads whose rows are not in memory, so that another thread can fetch them and the member's iteration need
+/// Detects reads whose rows are not in memory, so that another thread can fetch them and the member's own thread need
 /// not wait for the disk. See docs/internals/storage.md, "A store that is larger than memory".
 ///
 /// Invariant: at most one fetch is in flight.
 struct ColdRows {
-    /// The size of a slice while the store is cold, in units of `ReadBudget`. It is small because a read of a single
-    /// key waits for one such slice of each long read.
+    /// How many keys and rows a long read handles before it yields, while rows are often missing from memory. The
+    /// number is small because a read of a single key waits for that much of every long read.
     static let sliceUnits: Int = 64
-    /// While the store is warm, only one read is checked per interval, because asking the kernel whether rows are in
-    /// memory costs a fifth of a read.
+    /// While no row has recently been missing from memory, only one read per interval is checked for missing rows.
+    /// Asking the kernel about them costs a fifth as much as the read.
     private static let checkInterval: Duration = .milliseconds(50)
-    /// After a row was found missing from memory, the store counts as cold for this long, and every read is checked.
+    /// After a row was found missing from memory, every read is checked for missing rows for this long.
     private static let coldPeriod: Duration = .seconds(30)
-    /// The number of rows of a slice that are checked while the store is warm.
+    /// How many of a read's next rows are checked for being in memory, while none has recently been missing.
     private static let sampledRows: Int = 8
 
     private var nextCheck: Instant
     private var coldUntil: Instant
-    /// The start of the fetch in flight, and the duration at which it is next logged as stalled.
+    /// When the running load of rows from disk began, and how long it must last before it is next logged as stalled.
     private var fetch: (since: Instant, nextReport: Duration)?
 
     init(now: Instant) {
@@ -48,7 +50,7 @@ struct ColdRows {
 
     func isCold(at now: Instant) -> Bool { now < coldUntil }
 
-    /// Whether the next slice of a read has to wait for a fetch.
+    /// Returns whether the rows that a read needs next must first be loaded from disk.
     mutating func mustFetch(for read: @autoclosure () -> AwaitedRead, _ context: MemberContext) -> Bool {
         guard context.now >= nextCheck || isCold(at: context.now) else { return false }
         nextCheck = context.now + Self.checkInterval
@@ -62,7 +64,7 @@ struct ColdRows {
         return isMissing
     }
 
-    /// Returns the fetch for all rows that are missing, or nil if another fetch is in flight or nothing needs one.
+    /// Returns a job that loads all missing rows from disk, or nil if none is missing or another such job is running.
     mutating func beginFetch(for queue: inout ReadQueue, and scan: ScanPrefetch?, _ context: MemberContext)
         -> RowFetch?
     {
@@ -81,7 +83,7 @@ struct ColdRows {
         _ = queue.advance(from: .requested, to: .fetched)
     }
 
-    /// Logs a fetch that hangs: after a second, then each time the stall has doubled.
+    /// Logs a load of rows that hangs on the disk: after a second, then each time the stall has doubled.
     mutating func reportStall(_ context: MemberContext) {
         guard let (since, next) = fetch, context.now - since >= next else { return }
         let stall: Duration = context.now - since

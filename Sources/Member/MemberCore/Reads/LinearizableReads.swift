@@ -4,7 +4,7 @@ internal import MartletEtcdProto
 package import Platform
 
 /// Pending linearizable reads: those that wait for a read index, and those that wait until the member has applied their
-/// read index. One round serves every read that arrived before it began.
+/// read index. A *round* is one read index request, and serves every read that arrived before it was sent.
 package struct LinearizableReads {
     /// A pending read.
     package struct Read: Sendable {
@@ -15,8 +15,8 @@ package struct LinearizableReads {
         /// The deadline for reading the keys once the read index has been applied.
         package var readLimit: Instant
         package var identity: ClientIdentity
-        /// The storage of `authorizedAt`, with 0 for nil, which keeps a read within 128 bytes. Auth revisions start at
-        /// 1.
+        /// Stores `authorizedAt`, with 0 for nil; auth revisions start at 1. An optional would make this struct larger
+        /// than 128 bytes.
         private let authRevision: UInt64
         var origin: Origin = .retry
 
@@ -24,8 +24,8 @@ package struct LinearizableReads {
             case client(ClientCredentials)
             /// The read is a lease request that has passed its permission check but did not reach a leader.
             case retry
-            /// The read carries the leader's response to a lease request, which waits for the client's permission
-            /// check.
+            /// The leader has answered a forwarded lease request. Its response waits here until the client's
+            /// permissions can be checked.
             indirect case leader(LeaseResponse)
         }
 
@@ -47,9 +47,11 @@ package struct LinearizableReads {
         }
     }
 
-    /// If a round gets no answer within this time, another one begins. The earlier rounds may still be answered.
+    /// If a read index request gets no answer within this time, another is sent. The earlier ones may still be
+    /// answered.
     package static let retryInterval: Duration = .milliseconds(500)
-    /// The maximum number of rounds in flight. The answer to an older round would come after its reads' deadlines.
+    /// The maximum number of read index requests in flight. The answer to an older one would come after its reads'
+    /// deadlines.
     private static let roundLimit: Int = 32
 
     private struct Round {
@@ -58,18 +60,18 @@ package struct LinearizableReads {
         var reads: [Read]
     }
 
-    /// The reads that have arrived since the last round began.
+    /// The reads that have arrived since the last read index request was sent.
     private var queued: [Read] = []
-    /// The rounds in flight, oldest first.
+    /// The unanswered read index requests, oldest first, each with the reads that wait for it.
     private var rounds: [Round] = []
-    /// The rounds that have their read index and wait for it to be applied, in ascending order of index.
+    /// The groups of reads that have their read index and wait for it to be applied, in ascending order of index.
     private var confirmed: [(index: LogIndex, started: Instant, reads: [Read])] = []
-    /// How many rounds were confirmed since ``takeConfirmed(where:)``.
+    /// The number of read indexes that have arrived since the last call of ``takeConfirmed(where:)``.
     private var unofferedRounds = 0
-    /// The start of the newest round whose index has been applied, or nil before the first. The member's state contains
-    /// every write that was acknowledged before this time.
+    /// The send time of the newest read index request whose index has been applied, or nil before the first. The
+    /// member's state contains every write that was acknowledged before this time.
     package private(set) var stateAsOf: Instant?
-    /// The number of rounds that were still unanswered when the next one began.
+    /// The number of read index requests that were still unanswered when the next one was sent.
     package private(set) var slowRounds: UInt64 = 0
 
     package init() {}
@@ -80,15 +82,15 @@ package struct LinearizableReads {
 
     package mutating func enqueue(_ read: Read) { queued.append(read) }
 
-    /// Whether any round has its read index but still waits for it to be applied.
+    /// Whether a read index has arrived that is not applied yet.
     var hasConfirmedRound: Bool { !confirmed.isEmpty }
 
-    /// The start of the newest round that is not applied yet.
+    /// The send time of the newest read index request that is unanswered, or whose index is not applied yet.
     package var newestRound: Instant? { rounds.last?.started ?? confirmed.last?.started }
 
-    /// Returns whether a round should begin: reads wait, and either no round is in flight or the last one has timed
-    /// out.
-    /// - Parameter isWanted: Whether reads outside this queue need a round too.
+    /// Returns whether to request a read index now. That is so if reads are waiting, and either no request is in flight
+    /// or the last one has timed out.
+    /// - Parameter isWanted: Whether reads outside this queue need a read index too.
     package func needsRound(at now: Instant, isWanted: Bool = false) -> Bool {
         let isWanted = isWanted || !queued.isEmpty
         guard let round = rounds.last else { return isWanted }
@@ -96,7 +98,7 @@ package struct LinearizableReads {
         return now - round.started >= Self.retryInterval && (isWanted || rounds.contains { !$0.reads.isEmpty })
     }
 
-    /// Begins a round with the given ID, for the reads that have arrived since the last one.
+    /// Records a new read index request with the given ID. It serves the reads that have arrived since the last one.
     package mutating func beginRound(_ id: UInt64, at now: Instant) {
         assert(rounds.allSatisfy { $0.id != id }, "the response to an earlier round would confirm this one")
         assert(rounds.last.map { now - $0.started >= Self.retryInterval } ?? true, "the last round is not overdue")
@@ -110,7 +112,7 @@ package struct LinearizableReads {
         rounds[0].reads.insert(contentsOf: oldest.reads, at: 0)
     }
 
-    /// Records the read index of a round. That index also serves the reads of all earlier rounds.
+    /// Records the answer to the read index request `id`. That index also serves the reads of all earlier requests.
     package mutating func confirm(_ id: UInt64, at index: LogIndex) {
         guard let place = rounds.firstIndex(where: { $0.id == id }) else { return }
         var finished: Round = rounds[place]
@@ -136,8 +138,9 @@ package struct LinearizableReads {
         return readable
     }
 
-    /// Removes and returns some reads that need a confirmed leader, but not the entries up to their read index. Each
-    /// read is offered once.
+    /// Removes and returns the reads that `isTaken` selects among those that have their read index. It is meant for
+    /// reads that need only a confirmed leader, and not the entries up to that index. Each read is passed to `isTaken`
+    /// in only one call.
     package mutating func takeConfirmed(where isTaken: (Read) -> Bool) -> [Read] {
         var taken: [Read] = []
         for i in confirmed.indices.suffix(unofferedRounds) {
@@ -156,7 +159,7 @@ package struct LinearizableReads {
         return reads
     }
 
-    /// Removes and returns every read, with an index or without.
+    /// Removes and returns every pending read, whether or not it has its read index.
     package mutating func takeAll() -> [Read] {
         defer { confirmed = [] }
         return takeUnconfirmed() + confirmed.flatMap(\.reads)

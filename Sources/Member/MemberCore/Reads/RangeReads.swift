@@ -11,11 +11,11 @@ extension MemberContext {
     var latestEndOfRead: Instant { now + MemberLimits.longestRead + applier.store.fullScanTimeout }
 }
 
-/// Answers ranges and read-only transactions. A read of many keys runs in slices, one per iteration, so that it delays
-/// no other request. A response larger than the read's part size is measured first, and then read in parts as the sink
-/// requests them.
+/// Answers ranges and read-only transactions. A read of many keys runs in short *slices*, so that other requests are
+/// served in between. A large response is sent in parts: its total size is computed first, and each part is read when
+/// the client's event loop asks for it.
 struct RangeReads {
-    /// The pause between two slices, in which other requests are served.
+    /// The pause between two steps of a long read, in which other requests are served.
     private static let pause: Duration = .microseconds(50)
 
     private let sliceUnits: Int
@@ -26,12 +26,12 @@ struct RangeReads {
     private let keptBytes: Int
     private var pinnedRevisions = RevisionPins()
     private let plannedRows: Int?
-    /// One pin for each `RangePlan` that a sink has not finished yet.
+    /// Tracks the ranges whose rows are being read on other threads, as `RangePlan`s.
     private var plans: RevisionPins = RevisionPins()
     /// The store that a snapshot has replaced. It is kept while ranges that began on it continue, because the new store
     /// may lack their history.
     private var replaced: (store: KeyValueStore, pins: RevisionPins)?
-    /// The read budget that is left in this iteration.
+    /// How many more keys and rows may be read in this iteration of the member's loop.
     private var budget = ReadBudget(units: 0)
     private var nextSlice: Instant
 
@@ -47,14 +47,15 @@ struct RangeReads {
 
     var count: Int { queue.count }
 
-    /// The time at which the next slice is due, or nil while no read can proceed.
+    /// The time at which long reads should continue, or nil while none can proceed.
     var due: Instant? { queue.hasNext(holding: unfinishedBytes) ? nextSlice : nil }
 
     mutating func beginIteration() { budget = ReadBudget(units: MemberLimits.readsPerIteration) }
 
     // MARK: Requests
 
-    /// Answers a read of keys from the applied state, or begins to if it takes several slices.
+    /// Answers a range or a read-only transaction from the applied state. A long read only begins here, and continues
+    /// later.
     /// - Parameters:
     ///   - caller: The client, whose rights have been checked against the applied state.
     ///   - age: The staleness limit that the response has to meet.
@@ -75,7 +76,7 @@ struct RangeReads {
         begin(read(), context)
     }
 
-    /// Answers a range that is already decoded from the applied state, or begins to if it takes several slices.
+    /// Answers a decoded range request from the applied state. A long range only begins here, and continues later.
     mutating func answerRange(
         _ command: RangeCommand, in request: [UInt8], to address: RequestToken, of caller: Caller?,
         until deadline: Instant, _ context: MemberContext
@@ -85,7 +86,8 @@ struct RangeReads {
         beginRange(read, command, in: request, context)
     }
 
-    /// Begins a read that has waited in the queue. It shows the current state, so its rights are checked again.
+    /// Begins a read that has waited in the queue. It will see a newer state than it was authorized against, so its
+    /// client's rights are checked again.
     private mutating func beginQueued(_ read: AwaitedRead, _ context: MemberContext) {
         guard let body = read.body else { preconditionFailure("the reads of a change begin with the change") }
         do throws(EtcdError) { try context.authorizeAgain(body, for: read.caller) } catch {
@@ -146,37 +148,40 @@ struct RangeReads {
         }
     }
 
-    /// Returns the replaced store if the request continues a range that began on it, and otherwise nil.
+    /// Returns the store from before the last installed snapshot if the request continues a range that began on that
+    /// store. Otherwise returns nil.
     private func replacedStore(for body: ClientRequest.Body?) -> KeyValueStore? {
         guard let replaced, case .rangePart(let cursor)? = body, replaced.pins.contains(cursor.pin) else { return nil }
         return replaced.store
     }
 
-    /// Returns the budget for one slice of a read.
+    /// Returns how much a read may do before it yields to other requests.
     private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
         let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
         return ReadBudget(units: units, partSize: partSize(of: read))
     }
 
     private func partSize(of read: AwaitedRead) -> Int {
-        // A nested transaction's response is never split, because the inner response can be extracted only from the
-        // complete outer one.
+        // The response to a transaction that the member has wrapped in another is never split. The client's response
+        // can be extracted only from the complete outer one.
         if read.isNested { return .max }
         return read.address.partSize > 0 ? Int(read.address.partSize) : read.body == nil ? .max : keptBytes
     }
 
-    /// Answers a read with a `RangePlan`, so that the sink reads the rows instead of the member.
-    /// - Returns: False if the range is not suited to a plan, or too many plans are in flight.
+    /// Hands a range to the client's event loop as a `RangePlan`, so that another thread reads its rows.
+    /// - Returns: False if the range is not suited to this, or too many such ranges are in flight.
     private mutating func answer(
         _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
         var slice: ReadBudget = ReadBudget(units: sliceUnits, partSize: partSize(of: read))
-        // A read with a staleness limit gets no plan, because the wait for a thread would count against that limit.
+        // A read with a staleness limit is not handed to another thread, because the wait for that thread would count
+        // against the limit.
         guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
-            // A cold store is read through fetches instead, except a replaced store, whose file no fetch reads.
+            // While rows are often missing from memory, `ColdRows` loads them and the member reads them itself. It
+            // cannot load the rows of a store that a snapshot has replaced.
             !cold.isCold(at: context.now) || read.replacedStore != nil
         else { return false }
-        // Charge the budget even if no plan results, because the attempt has cost as much.
+        // Count this work against the read budget even if `plan` returns nil, because the attempt costs as much.
         defer { budget.use(slice) }
         guard let plan = plan(plannedRows, &slice) else { return false }
         plans.insert(plan.pin, of: read.address.sink, at: context.now)
@@ -187,7 +192,8 @@ struct RangeReads {
         return true
     }
 
-    /// Answers with the next part of a stream or a long range: as much as one slice reads.
+    /// Answers with the next part of a streamed or large range. The part holds as much as can be read before yielding
+    /// to other requests.
     private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
         var read: AwaitedRead = read
         read.replacedStore = replacedStore(for: read.body)
@@ -216,7 +222,8 @@ struct RangeReads {
         if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
     }
 
-    /// Reads the first slice. A longer read continues in later iterations.
+    /// Starts a read by calling `first`, and answers it if that completes it. A longer read is queued to continue
+    /// later.
     private mutating func begin(
         _ read: AwaitedRead, _ context: MemberContext,
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
@@ -242,7 +249,7 @@ struct RangeReads {
     }
 
     /// Queues the reads of a transaction whose writes have been applied.
-    /// - Parameter isNested: Whether the response is that of a ``NestedTxn``.
+    /// - Parameter isNested: Whether the member has wrapped the client's transaction in an outer one (``NestedTxn``).
     mutating func finish(
         _ run: ReadRun, for address: RequestToken, until deadline: Instant, isNested: Bool = false,
         _ context: MemberContext
@@ -261,7 +268,7 @@ struct RangeReads {
 
     // MARK: Slices
 
-    /// Reads one slice: of one request, or of several if they are short.
+    /// Continues the queued reads for a limited amount of work. That may cover part of one read, or several short ones.
     mutating func readSlice(_ context: MemberContext) {
         guard context.now >= nextSlice, !queue.isEmpty else { return }
         nextSlice = context.now + Self.pause
@@ -312,7 +319,7 @@ struct RangeReads {
         }
     }
 
-    /// Reads the next slice of `run`, and returns whether the response is complete.
+    /// Continues the read `run` for a limited amount of work, and returns whether its response is complete.
     private mutating func readSlice(
         of run: ReadRun, _ read: AwaitedRead, _ context: MemberContext
     ) throws(StoreError) -> Bool {
@@ -324,7 +331,7 @@ struct RangeReads {
         return try run.step(in: store, &slice, keeping: partSize)
     }
 
-    /// Returns a fetch of the rows that reads wait for, or nil if none is needed or another fetch is in flight.
+    /// Returns a job that loads from disk the rows that reads wait for, or nil if none is needed or one is running.
     mutating func takeFetch(with scan: ScanPrefetch?, _ context: MemberContext) -> RowFetch? {
         queue.isEmpty && scan == nil ? nil : cold.beginFetch(for: &queue, and: scan, context)
     }
@@ -333,7 +340,7 @@ struct RangeReads {
 
     // MARK: End
 
-    /// Ends a read whose client has cancelled it, at its next slice.
+    /// Marks a read as cancelled by its client. The read ends when it is next scheduled.
     mutating func cancel(_ address: RequestToken) { queue.cancel(address) }
 
     mutating func expire(_ context: MemberContext) {
@@ -342,8 +349,8 @@ struct RangeReads {
         for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
     }
 
-    /// Revokes the pins on the replaced store, and frees that store's index and file once their responses have ended.
-    /// The member calls this once a tick.
+    /// Frees the store that a snapshot has replaced, once no large response still reads from it. Until then it asks the
+    /// event loops to buffer those responses. The member calls this once a tick.
     /// - Parameter isUrgent: Whether the disk space or memory is needed now. The responses then continue on the current
     ///   store, if it has their history.
     mutating func releaseReplacedStore(isUrgent: Bool, _ context: MemberContext) {
@@ -351,8 +358,9 @@ struct RangeReads {
         if isUrgent || replaced?.pins.isNeeded(before: .max) == false { replaced = nil }
     }
 
-    /// Handles the replacement of the store `former` by a snapshot. Reads that are bound to their revision continue on
-    /// `former`: ranges in parts, and the reads of an applied transaction. Other reads restart on the new store.
+    /// Handles a snapshot replacing the store `former`. Reads that are bound to a revision continue on `former`. These
+    /// are ranges that are being sent in parts, and the reads of an applied transaction. Other reads restart on the new
+    /// store.
     mutating func storeReplaced(_ former: KeyValueStore) {
         replaced = pinnedRevisions.count > 0 ? (former, pinnedRevisions) : nil
         pinnedRevisions = RevisionPins()
@@ -369,7 +377,7 @@ struct RangeReads {
     }
 
     mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        // After a quarantine no range may continue on a store with wrong data.
+        // The member may be refusing clients because its data are wrong, so no range may continue on the old store.
         replaced = nil
         pinnedRevisions = RevisionPins()
         plans = RevisionPins()
@@ -377,8 +385,8 @@ struct RangeReads {
         assert(queue.count == 0, "a read waits that was to be refused")
     }
 
-    /// Revokes the pins that block a compaction, and logs how many responses of slow clients fail as a result. See
-    /// ``RevisionPins/revoke(before:idleTimeout:_:)``.
+    /// Asks the large responses that block a compaction to release their history, and logs how many fail because their
+    /// clients are too slow. See ``RevisionPins/revoke(before:idleTimeout:_:)``.
     mutating func revokePins(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) {
         let count: Int = pinnedRevisions.revoke(before: revision, idleTimeout: idleTimeout, context)
         guard count > 0 else { return }
@@ -387,8 +395,8 @@ struct RangeReads {
             ["compact-revision": "\(revision)", "ranges": "\(count)"])
     }
 
-    /// Returns whether any read needs history from before `revision`. A plan never does, because it holds its own
-    /// version of the file.
+    /// Returns whether any read needs history from before `revision`. A `RangePlan`, which another thread reads, never
+    /// does, because it holds its own version of the file.
     func needsHistory(before revision: Int64) -> Bool {
         queue.needsHistory(before: revision) || pinnedRevisions.isNeeded(before: revision)
     }

@@ -4,7 +4,7 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 
-/// A client's read that takes more than one slice.
+/// A client's read that could not be finished at once, and continues in steps between other requests.
 struct AwaitedRead {
     var address: RequestToken
     var deadline: Instant
@@ -12,10 +12,10 @@ struct AwaitedRead {
     var age: StateAge?
     /// The request, or nil for the reads of a write transaction that has already been applied.
     var body: ClientRequest.Body?
-    /// The client whose rights are checked whenever the request picks its revision, or nil for the reads of a write
+    /// The client, whose rights are checked each time the read starts or restarts. It is nil for the reads of a write
     /// transaction.
     var caller: Caller?
-    /// The progress of the read, or nil before its first slice.
+    /// The progress of the read, or nil before it has begun.
     var run: ReadRun?
     /// The store that `run` reads, if a snapshot has replaced it.
     var replacedStore: KeyValueStore?
@@ -23,33 +23,34 @@ struct AwaitedRead {
     var isNested = false
     var rows: Rows = .unchecked
 
-    /// The state of fetching the rows of a read's next slice into memory; see ``ColdRows``.
+    /// The progress of loading the rows that a read needs next from disk; see ``ColdRows``.
     enum Rows { case unchecked, missing, requested, fetched }
 
-    /// Whether the read has become one of the active reads of the ``ReadQueue``. It then stays active until it ends.
+    /// Whether the read has one of the limited slots for running reads in the ``ReadQueue``. It keeps the slot until it
+    /// ends.
     var hasPlace: Bool = false
 
     fileprivate var waitsForRows: Bool { rows == .missing || rows == .requested }
 }
 
-/// Schedules the reads that take more than one slice. The slices are distributed round-robin among the clients, however
-/// many reads each client has.
+/// Schedules long reads, which run in short steps called *slices*. Clients get slices in turn, however many reads each
+/// has.
 ///
-/// The number of active reads is limited, and is lower if their responses take much memory. A client gets a further
-/// active slot only while it holds fewer slots than are free. Scheduling a slice takes O(`activeLimit`).
+/// Only a limited number of reads are *active* and get slices; fewer if their responses take much memory. A client gets
+/// a further active slot only while it holds fewer slots than are free. Scheduling a slice takes O(`activeLimit`).
 struct ReadQueue {
-    /// The maximum number of active reads.
+    /// The maximum number of long reads that are in progress at once. Further ones wait.
     static let activeLimit = 64
 
-    /// The active reads. The reads of each client are in the order in which they get their next slices.
+    /// The reads in progress. Those of each client are in the order in which they run next.
     private var active: [AwaitedRead] = []
-    /// The clients of `active`, in the order of their next slices.
+    /// The clients with a read in progress, in the order in which they are served next.
     private var roundRobin: [ClientKey] = []
     private var waiting: [ClientKey: FIFO<AwaitedRead>] = [:]
-    /// The clients of `waiting`, in the order in which they get free active slots.
+    /// The clients whose reads have not started, in the order in which they may start one.
     private var waitingClients = FIFO<ClientKey>()
     private var waitingCount = 0
-    /// The reads that their clients have cancelled. Each ends at its next slice.
+    /// The reads that their clients have cancelled. Each ends when it is next scheduled.
     private var cancelled: Set<RequestToken> = []
 
     var count: Int { active.count + waitingCount }
@@ -61,7 +62,8 @@ struct ReadQueue {
         if waiting[client] == nil { waitingClients.append(client) }
         var read: AwaitedRead = read
         read.rows = .unchecked
-        // Only the memory of active reads is bounded, so this read drops its progress and restarts once it is active.
+        // Memory is bounded only for the reads in progress. This read has to wait for a slot, so it drops its partial
+        // response and restarts later.
         if read.body != nil { read.run = nil }
         waiting[client, default: FIFO()].append(read)
         waitingCount += 1
@@ -72,7 +74,7 @@ struct ReadQueue {
         active.count { $0.address.client == client } < Self.activeLimit - active.count
     }
 
-    /// The position in `active` of the read that gets the next slice.
+    /// Returns the position in `active` of the read that runs next.
     private func next(holding limit: Int) -> Int? {
         func size(_ position: Int) -> Int { active[position].run?.byteCount ?? 0 }
         if active.indices.reduce(0, { $0 + size($1) }) > limit {
@@ -87,7 +89,7 @@ struct ReadQueue {
 
     func hasNext(holding limit: Int) -> Bool { !active.isEmpty && next(holding: limit) != nil }
 
-    /// Removes and returns the read that gets the next slice.
+    /// Removes and returns the read that runs next.
     /// - Parameter limit: The bytes of unfinished responses in memory above which the largest one is finished first.
     mutating func takeNext(holding limit: Int) -> AwaitedRead? {
         guard let next = next(holding: limit) else { return nil }
@@ -107,7 +109,8 @@ struct ReadQueue {
         checkInvariants()
     }
 
-    /// Moves the active reads whose rows are in the state `former` to `state`, and returns those reads.
+    /// Advances the reads whose loading of rows from disk is at the stage `former` to the stage `state`, and returns
+    /// them.
     mutating func advance(from former: AwaitedRead.Rows, to state: AwaitedRead.Rows) -> [AwaitedRead] {
         var changed: [AwaitedRead] = []
         for position in active.indices where active[position].rows == former {
@@ -117,10 +120,10 @@ struct ReadQueue {
         return changed
     }
 
-    /// Gives the active slots of finished reads to waiting reads.
+    /// Starts waiting reads in the slots that finished reads have freed.
     mutating func refill() {
-        // A client that gets no slot already has active reads, so there are fewer such clients than passes of this
-        // loop.
+        // `activeLimit` passes are enough. A client is skipped only if it already has a read in progress, and there are
+        // fewer such clients than that.
         for _ in 0..<Self.activeLimit where active.count < Self.activeLimit {
             guard let client = waitingClients.popFirst() else { break }
             let read = hasPlace(for: client) ? waiting[client]?.popFirst() : nil
@@ -135,7 +138,8 @@ struct ReadQueue {
         checkInvariants()
     }
 
-    /// Marks a read to end at its next slice. Most cancellations concern other calls, so the set is cleared when full.
+    /// Marks a read to end when it is next scheduled. Most cancellations are for calls that are not in this queue, so
+    /// the set of marks is cleared when full.
     mutating func cancel(_ address: RequestToken) {
         if cancelled.count >= ClientLimits.requests { cancelled = [] }
         cancelled.insert(address)

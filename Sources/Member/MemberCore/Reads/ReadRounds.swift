@@ -11,8 +11,8 @@ internal import RaftCore
 struct ReadRounds {
     private var linearizable = LinearizableReads()
     private var bounded = BoundedReads()
-    /// The reads that first wait for a write to the member's own WAL. Each gets that write's sequence number once the
-    /// write is handed out.
+    /// The reads that first wait for a write to the member's own WAL, to prove that it works. `sequence` is the number
+    /// of that write, or nil until it is issued.
     private var awaitingLog: [(read: LinearizableReads.Read, sequence: UInt64?)] = []
 
     /// The number of read index requests that got no response in time.
@@ -29,7 +29,8 @@ struct ReadRounds {
     /// Queues a read that first waits for a WAL write, to prove that the WAL works even in a cluster without writes.
     mutating func enqueue(behindWrite read: LinearizableReads.Read) { awaitingLog.append((read, nil)) }
 
-    /// Returns a WAL write for the reads that wait for one, if new ones have arrived. Raft must have nothing ready.
+    /// Returns a WAL write for the reads that wait to see the WAL work, if new ones have arrived. Raft must have no
+    /// pending `Ready`.
     mutating func takeWrite(_ context: MemberContext) -> WALWork? {
         guard let last = awaitingLog.last, last.sequence == nil, context.failure == nil else { return nil }
         let work: WALWork = context.node.rewriteHardState()
@@ -86,9 +87,9 @@ struct ReadRounds {
         linearizable.takeReadable(applied: applied)
     }
 
-    /// Removes and returns the lease renewals that a leader can answer before it has applied their read index, so that
-    /// a backlog does not cost a client its lease. The unapplied entries cannot hold the lease's expiry without the
-    /// lessor knowing.
+    /// Removes and returns the lease renewals that a leader can answer before it has applied their read index. A
+    /// backlog of entries thus does not cost a client its lease. This is safe because the leader already knows of any
+    /// expiry among those entries.
     mutating func takeEarlyRenewals(_ context: MemberContext) -> [LinearizableReads.Read] {
         guard linearizable.hasConfirmedRound, context.node.isLeader, context.hasAppliedOwnTerm else { return [] }
         return linearizable.takeConfirmed { read in

@@ -2,24 +2,24 @@ internal import Base
 internal import MartletMVCC
 internal import Platform
 
-/// Tracks the revisions that responses sent in parts still need, so that compaction keeps their history. A pin ends
-/// when the sink drops its cursor.
+/// Tracks the revisions that large responses still need while they are sent in parts, so that compaction keeps that
+/// history. Each such response holds a *pin*, which ends when its event loop drops the response's cursor.
 ///
-/// When the member needs to remove that history, it *revokes* the pin: the sink then reads the rest of the response
-/// into memory, if it has the capacity.
+/// When the member needs to remove the history, it *revokes* the pin. The event loop then reads the rest of the
+/// response into memory, if it has the capacity.
 struct RevisionPins {
     private struct Entry {
         weak var pin: RevisionPin?
         let sink: SinkID
-        /// The time at which the sink last requested a part.
+        /// The time at which the client's event loop last requested a part of the response.
         var lastPart: Instant
-        /// The time at which the pin was first revoked, or at which the sink last requested a part in order to buffer
-        /// it.
+        /// The time at which the event loop was first asked to buffer the rest of the response. Each part that it
+        /// requests for that purpose resets this time.
         var revokedAt: Instant?
     }
 
-    /// The interval at which revocations are repeated, since a response may not have reached the sink yet, or may not
-    /// have fitted into memory.
+    /// How often the event loops are asked again to buffer the responses that hold old history. A response may not have
+    /// reached its loop yet, or may not have fitted into memory.
     private static let revocationInterval: Duration = .milliseconds(250)
 
     private var entries: [ObjectIdentifier: Entry] = [:]
@@ -27,14 +27,14 @@ struct RevisionPins {
     private var purgeCount: Int = 0
     private var lastRevocation: Instant?
 
-    /// The number of live pins. Takes O(n).
+    /// The number of responses that still hold on to their revision. Takes O(n).
     var count: Int { entries.values.count { $0.pin != nil } }
 
-    /// Returns whether fewer than `limit` pins are live. Takes O(1) while the entries, including those of ended
-    /// responses, are fewer than `limit`.
+    /// Returns whether fewer than `limit` responses still hold on to their revision. Takes O(1) while `entries`, which
+    /// includes ended responses, is smaller than `limit`.
     func hasFewer(than limit: Int) -> Bool { entries.count < limit || count < limit }
 
-    /// Registers the pin of a response. Takes amortised O(1).
+    /// Records that a response needs its revision for as long as `pin` is alive. Takes amortised O(1).
     mutating func insert(_ pin: RevisionPin?, of sink: SinkID, at now: Instant) {
         guard let pin else {
             preconditionFailure("the rest of a response would be compacted before its client takes it")
@@ -48,7 +48,7 @@ struct RevisionPins {
 
     func contains(_ pin: RevisionPin?) -> Bool { pin.map { entries[ObjectIdentifier($0)]?.pin === $0 } ?? false }
 
-    /// Records that the sink has requested a further part of the response that holds `pin`.
+    /// Records that an event loop has requested a further part of the response that holds `pin`.
     mutating func notePart(of pin: RevisionPin?, for address: RequestToken, at now: Instant) {
         guard let pin else { return }
         entries[ObjectIdentifier(pin)]?.lastPart = now
@@ -60,8 +60,9 @@ struct RevisionPins {
         entries.values.contains { $0.pin.map { $0.revision < revision } ?? false }
     }
 
-    /// Revokes the pins on history from before `revision`, and abandons the responses that still hold on to theirs.
-    /// - Parameter idleTimeout: How long a client may take no part of a response that does not fit into memory.
+    /// Asks the event loops to buffer the responses that need history from before `revision`. Abandons those that are
+    /// not buffered in time.
+    /// - Parameter idleTimeout: How long a client may stall a response that does not fit into memory.
     /// - Returns: The number of abandoned responses.
     mutating func revoke(before revision: Int64, idleTimeout: Duration, _ context: MemberContext) -> Int {
         let now: Instant = context.now

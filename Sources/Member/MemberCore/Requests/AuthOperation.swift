@@ -74,7 +74,7 @@ extension ClientIdentity {
 
 extension AuthOperation {
     /// Checks that a client may perform this operation.
-    /// - Throws: The reason why the client may not.
+    /// - Throws: The error for the client if it may not.
     func authorize(_ identity: ClientIdentity, in auth: inout AuthStore) throws(EtcdError) {
         assert(auth.isEnabled, "without authentication every client has all rights")
         switch self {

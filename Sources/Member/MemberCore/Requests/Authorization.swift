@@ -60,8 +60,8 @@ extension MemberContext {
         }
     }
 
-    /// Checks the permissions of a read again after its wait for a read index, because rights may have changed. The
-    /// rights for a range depend only on users and roles, so an unchanged auth revision skips the check.
+    /// Checks the permissions of a read again after its wait for a read index, because rights may have changed. A range
+    /// is not checked again if the auth revision is unchanged, because its rights depend only on users and roles.
     /// - Returns: The client's current identity.
     @discardableResult
     func authorizeAgain(_ read: LinearizableReads.Read) throws(EtcdError) -> ClientIdentity {
@@ -69,7 +69,8 @@ extension MemberContext {
         if case .range = read.body, read.authorizedAt == applier.auth.revision { return read.identity }
         var identity: ClientIdentity = read.identity
         if let credentials = read.credentials {
-            // As in etcd, a change of keys or leases keeps the auth revision of its arrival.
+            // As in etcd, a write to keys or leases keeps the auth revision that its client had when the request
+            // arrived.
             if !read.body.isChange || read.body.isAdministrative {
                 identity = try identify(Caller(credentials: credentials, identity: identity))
             }
@@ -89,8 +90,8 @@ extension MemberContext {
         return identity
     }
 
-    /// Checks the permissions of a request again after a wait in a queue, because it will show a newer state than that
-    /// of its last check. Changes to other users do not fail the request, not even with a signed token.
+    /// Checks a request's permissions again after it has waited in a queue, because its response will show a newer
+    /// state. Changes to other users do not fail the request, even if its client has a signed token.
     func authorizeAgain(_ body: ClientRequest.Body, for caller: Caller?) throws(EtcdError) {
         guard applier.auth.isEnabled, let caller else { return }
         try authorize(body, try renewedIdentity(of: caller))
@@ -100,9 +101,9 @@ extension MemberContext {
         caller.identity != .anonymous ? applier.auth.renewed(caller.identity) : try identify(caller)
     }
 
-    /// Returns a read that delays the leader's list of a lease's keys until a read index, or nil if the response may be
-    /// sent now. The leader checks no rights, and only after a read index does this member know the rights that applied
-    /// to the leader's state.
+    /// Returns a pending read that holds the leader's list of a lease's keys until a read index has been applied.
+    /// Returns nil if the response may be sent now. The leader checks no permissions, so this member must, and its
+    /// users and roles have to be as new as the leader's.
     func pendingCheck(of response: LeaseResponse, for waiter: LeaseWaiter) -> LinearizableReads.Read? {
         guard applier.auth.isEnabled, case .timeToLive(_, _, let keys) = response, !keys.isEmpty else { return nil }
         var read: LinearizableReads.Read = LinearizableReads.Read(

@@ -9,14 +9,14 @@ public import Platform
 /// A client's request to a member. The caller has checked everything that needs no state (empty keys, number of
 /// operations, duplicates); the member checks the rest.
 ///
-/// The order of the fields keeps the size at 128 bytes, the largest that is copied without a call to `memmove`.
+/// The order of the fields keeps the struct at 128 bytes, the largest size that is copied without a call to `memmove`.
 public struct ClientRequest: Sendable {
     public enum Body: Sendable {
         /// An encoded `RangeRequest`. If it has many results, the response contains only the first ones, and
         /// ``ResponseBatch/Response/next`` says how much is left and which request continues it.
         case range([UInt8])
-        /// An encoded `RangeRequest` whose results are streamed. The response is the first message, and
-        /// ``ResponseBatch/Response/next`` is the cursor for the next request, once the client has taken the message.
+        /// An encoded `RangeRequest` whose results are streamed. The response is the stream's first message. When the
+        /// client has taken it, the caller requests the next with the cursor in ``ResponseBatch/Response/next``.
         case rangeStream([UInt8])
         /// Requests the next part of a response. Permissions were checked with the first part.
         case rangePart(RangeCursor)
@@ -63,18 +63,18 @@ public struct ClientRequest: Sendable {
         /// A request that the Auth service makes for a client.
         case auth(AuthOperation)
         /// A linearizable or serializable read without a key, for `/health`, `/livez` and `/readyz`. The response is
-        /// empty. After a serializable probe that requires a leader, the sink gets ``FeedMessage/leaderLost`` if the
-        /// leader is lost.
+        /// empty. A serializable probe that requires a leader also subscribes its event loop to
+        /// ``FeedMessage/leaderLost``.
         case probe(linearizable: Bool)
         /// Cancels the read or waiting request with the same callID: it ends with ``EtcdError/canceled`` if it is not
         /// finished. This request has no response of its own.
         case cancel
-        /// A request that concerns the sink's watches. It has no response; its results are in
+        /// A request about the watches of the sending event loop. It has no response; its results are in
         /// ``ResponseBatch/watches``.
         case watch(FeedRequest)
     }
 
-    /// The path of a transaction through the member.
+    /// Whether the member handles a transaction as a write or as a read.
     public enum TxnPath: Sendable {
         /// The transaction contains a write or a nested transaction, so it goes through raft.
         case write
@@ -91,19 +91,20 @@ public struct ClientRequest: Sendable {
     public var requiresLeader: Bool
     /// Whether another member sent the request. Such a request needs no permissions, and learners answer it too.
     public var isFromPeer: Bool
-    /// A number that distinguishes the clients of one sink, such as connections. Long reads are scheduled round-robin
-    /// among clients.
+    /// A number that distinguishes the clients of one event loop, such as its connections. Long reads are scheduled
+    /// round-robin among clients.
     public var client: UInt32
     /// The caller's deadline, or nil for the member's request timeout (5 s + 2 × election timeout). That timeout also
     /// caps the deadline, with two exceptions. A membership change or a leadership transfer may take up to
-    /// `MemberLimits.membershipWait`. The slices of a read may take up to `MemberLimits.longestRead`, and longer in a
+    /// `MemberLimits.membershipWait`. A read of many keys may take up to `MemberLimits.longestRead`, and longer in a
     /// large store.
     public var deadline: Instant?
-    /// The part size: how many bytes of the response the sink takes at a time. A response of more than twice this size
-    /// comes in parts; see ``ResponseBatch/Response/next``. With 0, the response to a write is never split, and a read
-    /// uses the `keptRange` of the client memory budget.
+    /// How many bytes of the response the caller takes at a time. A response of more than twice this size comes in
+    /// parts; see ``ResponseBatch/Response/next``. With 0, the response to a write is never split, and a read is split
+    /// at the default size `ClientLimits.Budget.keptRange`.
     public var partSize: UInt32 = 0
-    /// The part size with which a sink requests the rest of a response without waiting for its client.
+    /// The `partSize` with which an event loop requests the rest of a large response, to buffer it instead of waiting
+    /// for its client.
     public static let unlimitedPartSize: UInt32 = .max
     /// The maximum age of the state for a range or a read-only transaction; zero is linearizable. It takes precedence
     /// over the serializable flag. Other requests ignore it.
@@ -128,7 +129,7 @@ public struct ClientRequest: Sendable {
     }
 }
 
-/// Responses to requests of one sink, in the order in which they became ready: the encoded messages are concatenated in
+/// The responses for one event loop, in the order in which they became ready. The encoded messages are concatenated in
 /// `bytes`.
 public struct ResponseBatch: Sendable {
     public struct Response: Sendable {
@@ -138,12 +139,14 @@ public struct ResponseBatch: Sendable {
         public var error: EtcdError?
         /// The copy of the backend, in the response to `ClientRequest.Body.snapshot`.
         public var snapshot: BackendSnapshot?
-        /// The state's age, for a read with a staleness limit. The sink checks it again before it sends the response.
+        /// The age of the state that was read, if the read has a staleness limit. The event loop checks it again before
+        /// it sends the response.
         public var age: StateAge?
         /// The cursor for the next part, or nil if this is the last part. A part with a cursor may be empty, and is
         /// then not sent.
         public var next: RangeCursor?
-        /// Work that the sink has to do to produce the response. The enum is boxed to keep a response within 128 bytes.
+        /// Work that the receiver of the batch has to do to produce the response. The enum is boxed to keep a response
+        /// within 128 bytes.
         private indirect enum Deferred {
             case work(@Sendable () throws(EtcdError) -> [UInt8])
             case plan(RangePlan)
@@ -151,13 +154,13 @@ public struct ResponseBatch: Sendable {
 
         private var deferred: Deferred?
 
-        /// A function that returns the encoded message, if that is expensive to compute. The sink calls it on a thread
-        /// that may block.
+        /// A function that returns the encoded message, if that is expensive to compute. The receiver of the batch
+        /// calls it on a thread that may block.
         public var work: (@Sendable () throws(EtcdError) -> [UInt8])? {
             if case .work(let work)? = deferred { work } else { nil }
         }
-        /// The plan of a range whose rows the sink is to read, on a thread that may block. If the plan yields no
-        /// response, the sink requests the plan's beginning as a ``ClientRequest/Body/rangePart(_:)``.
+        /// A prepared range whose rows the receiver of the batch is to read, on a thread that may block. If that yields
+        /// no response, the receiver sends the plan's `beginning` back as a ``ClientRequest/Body/rangePart(_:)``.
         public var plan: RangePlan? {
             if case .plan(let plan)? = deferred { plan } else { nil }
         }
@@ -186,10 +189,10 @@ public struct ResponseBatch: Sendable {
     public var responses: [Response] = []
     /// The timing of some of the requests that this batch answers, in the order of their responses.
     public var stages: [RequestStages] = []
-    /// The messages for the sink's watches. The sink must process them before those of the next batch.
+    /// The messages for the receiving event loop's watches. It must process them before those of the next batch.
     public var watches: [FeedMessage] = []
-    /// The revision up to which the member revokes the pins of responses in parts, or 0 for none. The sink should read
-    /// the rest of those responses into memory, as far as it has capacity.
+    /// The member wants to drop the history up to this revision, which some half-sent responses still need; 0 if there
+    /// are none. The receiver should read the rest of those responses into memory, as far as it has capacity.
     public var revokedPinRevision: Int64 = 0
 
     public init() {}
@@ -197,8 +200,8 @@ public struct ResponseBatch: Sendable {
     public var isEmpty: Bool { responses.isEmpty && watches.isEmpty && revokedPinRevision == 0 }
 }
 
-/// The times at which a write passed the stages of its processing, on the clock of ``Instant``. Each time is the start
-/// of the member's iteration in which the stage was reached.
+/// The times at which a write's log entry was appended, synced and committed, on the clock of ``Instant``. Each is the
+/// start of the iteration of the member's loop in which that happened.
 public struct RequestStages: Sendable, Equatable {
     /// The call ID of the request that these times belong to.
     public var callID: UInt64
@@ -233,7 +236,8 @@ public struct BackendSnapshot: Sendable {
 
 /// The destination of responses: one for each event loop of the server.
 public protocol ResponseSink: AnyObject, Sendable {
-    /// Receives a batch of responses from an iteration of the member. It must neither block nor call the member. It may
-    /// run on the sink's own thread while that thread calls the member; the iteration ends before that call returns.
+    /// Receives a batch of responses from the member. It must neither block nor call the member. It may run on the
+    /// receiving event loop itself, inside that loop's own call to the member. The member's iteration then ends before
+    /// that call returns.
     func deliver(_ batch: consuming ResponseBatch)
 }

@@ -8,8 +8,8 @@ internal import Platform
 
 // These methods identify clients while authentication is on. `Authorization.swift` checks their permissions.
 extension Member {
-    /// Finds the user by the request's credentials. A token that was made by an entry which is not applied here yet
-    /// makes the request wait for that entry.
+    /// Identifies the request's user by its credentials. If its token was created by an entry that this member has not
+    /// applied yet, the request waits for that entry.
     func authenticate(_ request: consuming ClientRequest, from sink: SinkID) {
         assert(context.applier.auth.isEnabled, "without authentication a client has no identity")
         do throws(EtcdError) {
@@ -30,7 +30,7 @@ extension Member {
         }
     }
 
-    /// Continues with requests whose tokens are valid here now.
+    /// Resumes the requests that waited for this member to apply the entry that created their auth token.
     func acceptAwaitingTokens() {
         for waiting in admission.awaitingTokens.takeReady(applied: context.appliedIndex.rawValue) {
             admit([waiting.request], from: waiting.sink)

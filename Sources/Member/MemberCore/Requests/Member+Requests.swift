@@ -12,7 +12,7 @@ internal import RaftCore
 
 // These methods process client requests: reads are answered or wait for a read index, and writes are proposed.
 extension Member {
-    /// Step 1 of a request: accepts it after admission, and identifies its client if authentication is on.
+    /// Takes a request that has passed admission control, and identifies its client if authentication is on.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
         if case .cancel = request.body {
             return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
@@ -24,7 +24,7 @@ extension Member {
         }
     }
 
-    /// Step 2 of a request: checks its deadline and its client's permissions.
+    /// Checks a request's deadline and its client's permissions, and then carries it out.
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
         var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
@@ -54,19 +54,21 @@ extension Member {
         }
     }
 
-    /// Returns whether a request may be checked only after a read index. This is the case where no later check would
-    /// catch a login that an unapplied entry has revoked, or a permission grant that has no effect.
+    /// Returns whether a request's permissions must be checked after a read index, against the newest users and roles.
+    /// This is needed where no later check would catch a login that an unapplied entry has revoked. It is also needed
+    /// to detect a permission grant that has no effect.
     private func needsNewestUsers(_ request: ClientRequest) -> Bool {
         guard context.applier.auth.isEnabled else {
             if case .auth(.change(.authRoleGrantPermission, _)) = request.body { return context.quarantine == nil }
             return false
         }
-        // A read by a client with a certificate is exempt, so root can still save a snapshot after the quorum is lost.
+        // A read by a client with a certificate does not wait for a read index, so root can still save a snapshot after
+        // the quorum is lost.
         return request.body.isAdministrative && (request.body.isChange || request.credentials.isToken)
             && context.quarantine == nil
     }
 
-    /// Step 3 of a request: answers it, queues it for a read index, or proposes it.
+    /// Carries out an authorized request: answers it, queues it for a read index, or proposes it.
     private func dispatch(
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant
     ) throws(EtcdError) {
@@ -98,8 +100,8 @@ extension Member {
         case .compaction(let bytes): try propose(.compaction, bytes, request, address, deadline)
         case .alarm(let bytes):
             if try context.decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
-                // Listing alarms waits for a WAL write, because etcd logs this request and `endpoint health` relies on
-                // that.
+                // Listing alarms waits for a WAL write. In etcd this request goes through the log, and
+                // `etcdctl endpoint health` relies on that.
                 return rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
             }
             try context.checkAlarm(bytes)
@@ -140,7 +142,8 @@ extension Member {
         }
     }
 
-    /// Returns the deadline for reading a request's keys. The request timeout covers only the wait for the quorum.
+    /// Returns the deadline for reading a request's keys. It may be later than the request timeout, which covers only
+    /// the wait for the quorum.
     private func readLimit(_ request: ClientRequest) -> Instant {
         let limit: Instant = context.latestEndOfRead
         return request.deadline.map { min($0, limit) } ?? limit
@@ -204,8 +207,8 @@ extension Member {
             do throws(EtcdError) {
                 let identity: ClientIdentity = try context.authorizeAgain(read)
                 switch read.body {
-                // A large deletion is half applied, and a lease's keys have no history that could hide that. So the
-                // read waits for the next read index, which comes after the deletion.
+                // A large deletion is half applied. The list of a lease's keys cannot be read at an earlier revision,
+                // so the request waits for the next read index, which comes after the deletion.
                 case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read)
                 case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
                 case .downgrade(let message):
@@ -290,8 +293,9 @@ extension Member {
             id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
     }
 
-    /// Refuses a write whose outcome depends on a damaged page. The other members would apply it, and this member,
-    /// which serves only because no healthy one is available, would have to stop serving.
+    /// Refuses a write whose outcome depends on a damaged page. The other members would apply it, but this member could
+    /// not and would have to stop serving. It is serving despite the damage only because no healthy member is
+    /// available.
     private func refuseIfOutcomeIsDamaged(_ kind: ProposalKind, _ message: [UInt8]) throws(EtcdError) {
         guard context.hasDamagedPage, kind == .txn || kind == .put else { return }
         let store: KeyValueStore = context.applier.store
@@ -340,8 +344,8 @@ extension ClientRequest.Body {
         }
     }
 
-    /// Whether the request is a put, a deletion or a transaction with one. These may wait for the write budget
-    /// (``WriteBudget``).
+    /// Whether the request is a put, a deletion, or a transaction with either. Such a request may be queued while too
+    /// many writes are in flight (``WriteBudget``).
     public var changesKeys: Bool {
         switch self {
         case .put, .deleteRange, .txn(_, .write): true

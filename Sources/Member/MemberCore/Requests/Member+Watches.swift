@@ -87,8 +87,9 @@ extension Member {
         }
     }
 
-    /// Returns whether the member is in quarantine for damage, so that its watches move to a healthy member. Events
-    /// read from a damaged file may lack previous values or history, and are not sent if a healthy member has them.
+    /// Returns whether the member has stopped serving because its file is damaged, so that its watches move to a
+    /// healthy member. Events read from a damaged file may lack previous values or history, so they are not sent if a
+    /// healthy member can send them.
     private func watchesMoveOnForDamage() -> Bool {
         guard context.hasDamagedPage else { return false }
         integrity.checkForDamage(context)
@@ -99,18 +100,18 @@ extension Member {
         for message in quietSinks.release(sink) { context.responses.report(message, to: sink) }
     }
 
-    /// Sends the publications that were held back for quiet sinks. The member calls this once a tick, and before the
-    /// store is replaced.
+    /// Sends the changes that were held back from event loops because none of their watches matched. The member calls
+    /// this once a tick, and before the store is replaced.
     func releasePublications() { for sink in quietSinks.waiting { releasePublications(to: sink) } }
 
-    /// Whether an event loop may sync the WAL itself. It may not if there are other members, which could continue while
-    /// this disk hangs. It may not if there are watches either: the WAL thread wakes their loops and the writer's loop
-    /// together, so that no event arrives after the response.
+    /// Whether an event loop may sync the WAL itself, instead of the WAL thread. It may not if there are other members,
+    /// because they could continue while this disk hangs. Nor may it if there are watches. The WAL thread wakes the
+    /// watchers' loops together with the writer's, so that no event arrives after the write's response.
     package var maySyncOnEventLoop: Bool { !watches.hasSubscribers && context.applier.cluster.members.count == 1 }
 
-    /// Whether changes are left that one slice could not publish.
+    /// Whether some applied changes have not been published to the watches yet.
     var hasUnpublishedEvents: Bool { watches.isBehind(context.applier.store) }
 
-    /// Whether the next iteration is due at once on behalf of watches.
+    /// Whether the member should run again at once, because watches still wait for new or past events.
     var hasWorkForWatches: Bool { hasUnpublishedEvents || watches.hasReads }
 }

@@ -3,7 +3,7 @@ internal import MartletWatch
 
 /// A class of requests to which a ``MemberState`` applies the same admission rule.
 package enum RequestKind: Sendable, CaseIterable {
-    /// The liveness probe, a cancellation, and the upkeep of watches that exist.
+    /// The liveness probe, a cancellation, or a request that continues or ends existing watches.
     case housekeeping
     /// The linearizable probe of `/health` and `/readyz`.
     case readiness

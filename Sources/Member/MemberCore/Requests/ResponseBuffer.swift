@@ -3,21 +3,23 @@ package import MartletEtcdProto
 package import MartletMVCC
 package import MartletWatch
 
-/// The number of a response sink. Sinks are numbered from 0, each at its first request.
+/// Identifies a `ResponseSink`, the event loop that receives responses. They are numbered from 0, in the order of their
+/// first requests.
 package typealias SinkID = Int
 
 /// The destination of the response to a request.
 package struct RequestToken: Sendable, Hashable {
     package var sink: SinkID
     package var callID: UInt64
-    /// The number of the client within its sink; see ``ClientRequest/client``.
+    /// The number that distinguishes this client from others on the same event loop; see ``ClientRequest/client``.
     private var clientNumber: UInt32
-    /// The request's part size; see ``ClientRequest/partSize``. Equality and hashing ignore it.
+    /// How many bytes of the response the caller takes at a time; see ``ClientRequest/partSize``. Equality and hashing
+    /// ignore it.
     var partSize: UInt32 = 0
 
     package var client: ClientKey { ClientKey(sink: sink, client: clientNumber) }
 
-    /// Creates the token of a call. For `client`, see ``ClientRequest/client``.
+    /// Creates the address for the response to a call. For `client`, see ``ClientRequest/client``.
     package init(sink: SinkID, callID: UInt64, client: UInt32 = 0) {
         self.sink = sink
         self.callID = callID
@@ -32,14 +34,15 @@ package struct RequestToken: Sendable, Hashable {
     }
 }
 
-/// A client, identified by the sink for its responses and ``ClientRequest/client``.
+/// Identifies a client by the event loop that receives its responses, and by its number there
+/// (``ClientRequest/client``).
 package struct ClientKey: Hashable, Sendable {
     var sink: SinkID
     var client: UInt32
 }
 
-/// Collects the responses of one iteration in batches for each sink. Short responses share a batch, so that each sink
-/// is called only once.
+/// Collects responses in batches, by the event loop that receives them. Short responses share a batch, so that each
+/// loop is called only once.
 package struct ResponseBuffer {
     /// A batch of this size takes no further responses, because growing it would copy it.
     private static let fullBytes: Int = 32 << 10
@@ -108,7 +111,7 @@ package struct ResponseBuffer {
         batches[address.sink].responses.append(.init(callID: address.callID, plan: plan))
     }
 
-    /// Responds with a message that the sink must compute.
+    /// Responds with a function that computes the message. The receiver of the response calls it.
     package mutating func answer(
         _ address: RequestToken, workedOutBy work: @escaping @Sendable () throws(EtcdError) -> [UInt8]
     ) {
@@ -116,19 +119,21 @@ package struct ResponseBuffer {
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, work: work))
     }
 
-    /// Adds a report about a sink's watches.
+    /// Queues a message for the watches of the event loop `sink`.
     package mutating func report(_ report: FeedMessage, to sink: SinkID) {
         ensureBatch(for: sink)
         batches[sink].watches.append(report)
     }
 
-    /// Asks a sink to release its pins up to `revision`; see ``ResponseBatch/revokedPinRevision``.
+    /// Asks the event loop `sink` to buffer its half-sent responses that need history up to `revision`; see
+    /// ``ResponseBatch/revokedPinRevision``.
     mutating func revoke(through revision: Int64, at sink: SinkID) {
         ensureBatch(for: sink)
         batches[sink].revokedPinRevision = max(batches[sink].revokedPinRevision, revision)
     }
 
-    /// Attaches stage timings to the response that was last added for `sink`.
+    /// Attaches the times at which a write was appended, synced and committed to the last response for the event loop
+    /// `sink`.
     package mutating func add(_ stages: RequestStages, for sink: SinkID) {
         ensureBatch(for: sink)
         assert(
@@ -142,21 +147,21 @@ package struct ResponseBuffer {
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, error: error))
     }
 
-    /// Attaches a staleness limit to the response that was last added for `sink`.
+    /// Attaches a staleness limit to the response that was last added for the event loop `sink`.
     package mutating func bindLast(of sink: SinkID, to age: StateAge) {
         assert(batches[sink].responses.last?.age == nil, "a response has two limits for the age of its state")
         batches[sink].responses[batches[sink].responses.count - 1].age = age
     }
 
-    /// Marks the last response to a sink as a part of a streamed range that continues at `next`.
+    /// Marks the last response for the event loop `sink` as a part of a streamed range that continues at `next`.
     package mutating func continueLast(of sink: SinkID, at next: RangeCursor) {
         assert(batches[sink].responses.last?.error == nil, "a range continues that was refused")
         assert(batches[sink].responses.last?.next == nil, "a part of a range continues at two places")
         batches[sink].responses[batches[sink].responses.count - 1].next = next
     }
 
-    /// Begins a new batch if the sink's current one has at least `bytes`. Messages for watches move to the new batch,
-    /// so they stay after all responses.
+    /// Begins a new batch for the event loop `sink` if its current one has at least `bytes`. Messages for watches move
+    /// to the new batch, so they stay after all responses.
     private mutating func endBatch(of sink: SinkID, from bytes: Int) {
         ensureBatch(for: sink)
         guard batches[sink].bytes.count >= bytes else { return }
@@ -171,9 +176,9 @@ package struct ResponseBuffer {
         while batches.count <= sink { batches.append(ResponseBatch()) }
     }
 
-    /// Appends every non-empty batch to `responses`, and resets the buffer. Among the sinks' last batches, those with
-    /// watch events come first, because events take longer to reach their clients. Otherwise the batches are in the
-    /// order of the sinks.
+    /// Appends every non-empty batch to `responses`, and resets the buffer. Full batches come first. Next come those
+    /// with watch events, because events take longer to reach their clients. Otherwise the batches are ordered by
+    /// `SinkID`.
     package mutating func drain(into responses: inout [(sink: SinkID, batch: ResponseBatch)]) {
         if !full.isEmpty { responses += exchange(&full, with: []) }
         for sink in batches.indices where !batches[sink].watches.isEmpty { drain(sink, into: &responses) }

@@ -11,7 +11,7 @@ internal import RaftCore
 
 /// The state of another member's database, opened and read on the backend thread.
 package struct InstalledSnapshot: @unchecked Sendable {
-    // SAFETY: The backend thread creates the applier and keeps no reference; afterwards only iterations use it.
+    // SAFETY: The backend thread creates `applier` and keeps no reference; afterwards only the member's loop uses it.
     package let applier: Applier
     let index: LogIndex
 
@@ -56,10 +56,10 @@ extension Member {
             ])
     }
 
-    /// Switches a quarantined member to the database that it has fetched, and applies again the entries that the member
-    /// had applied beyond that database's index.
+    /// Replaces this member's bad data with a database fetched from a healthy member. That database may be older, so
+    /// the entries after its index are applied again.
     func adopt(fetched installed: InstalledSnapshot) {
-        // If a leader's snapshot has arrived meanwhile, it is about to replace the fetched database anyway.
+        // If a leader's snapshot has arrived meanwhile, it is about to replace the database fetched from a peer anyway.
         guard !snapshots.isInstalling else { return }
         finishApplying()
         let former = context.applier.cluster
@@ -102,7 +102,7 @@ extension Member {
         integrity.storeReplaced(origin: installed.index, context)
     }
 
-    /// Applies an entry that has been applied and answered before to the new store.
+    /// Replays an entry on a database fetched from another member. The entry's client has already been answered.
     private func reapply(_ entry: Entry) throws(MemberError) {
         guard entry.type == .normal else { return Reconfiguration.reapply(entry, context) }
         context.scratch.removeAll(keepingCapacity: true)
@@ -121,7 +121,7 @@ extension Member {
 }
 
 extension MemberContext {
-    /// Switches to a new applier, and carries over the state that no database holds, such as simple tokens.
+    /// Switches to the applied state of a new database. It carries over what no database holds, such as simple tokens.
     fileprivate func replaceApplier(by new: Applier) {
         new.auth.inheritTokens(of: applier.auth)
         new.tokenForm = applier.tokenForm

@@ -35,8 +35,9 @@ struct SnapshotCoordinator {
 
     // MARK: Own snapshots
 
-    /// Takes a snapshot of the membership when enough entries have been applied since the last one. The rest of the
-    /// state is in the backend, so the snapshot is saved once the backend file holds everything up to its index.
+    /// Takes a raft snapshot when enough entries have been applied since the last one. It contains only the membership,
+    /// because the rest of the state is in the backend. It is therefore saved only once the backend file holds
+    /// everything up to its index.
     /// - Parameters:
     ///   - bytes: The size of the entries applied since the last snapshot. It is set to 0 when a snapshot is taken.
     ///   - isRequired: Whether a snapshot is needed however few entries have been applied.
@@ -78,7 +79,7 @@ struct SnapshotCoordinator {
     }
 
     /// Compacts the raft log after the WAL thread has made the member's own snapshot durable.
-    /// - Parameter v2Entry: The last entry that an etcd 3.7 must not receive, or zero if there is none.
+    /// - Parameter v2Entry: The last entry of the v2 API, which an etcd 3.7 must not receive, or zero if there is none.
     mutating func saved(_ completion: WALCompletion.SnapshotCompletion, v2Entry: LogIndex, _ context: MemberContext) {
         guard let (stage, snapshot) = own else { preconditionFailure("no snapshot is under way") }
         precondition(
@@ -90,8 +91,8 @@ struct SnapshotCoordinator {
         // A newer snapshot from the leader may have been installed meanwhile.
         guard completion.index > index else { return }
         index = completion.index
-        // A follower that is receiving a snapshot needs the entries after it. They are kept only up to the size of the
-        // database, beyond which another snapshot is cheaper.
+        // A follower that is receiving a snapshot needs the entries after it. Keep at most as many bytes of entries as
+        // the database has. Beyond that, another snapshot is cheaper.
         let keepsLog = keepsLog(context)
         let database = keepsLog ? min(context.applier.backend.sizeInUse, context.configuration.logBytesForSnapshots) : 0
         do {
@@ -106,9 +107,9 @@ struct SnapshotCoordinator {
         context.log(.info, "saved snapshot", ["snapshot-index": "\(completion.index)"])
     }
 
-    /// Returns how many entries to keep for slow followers, so that the v2 entry at `entry` is dropped if possible. An
-    /// absent member may return with a release that cannot read that entry, so it gets a snapshot instead. Followers
-    /// that are being replicated to keep the entries that they need.
+    /// Returns how many entries to keep for slow followers. If possible this excludes `entry`, an entry of the v2 API.
+    /// An absent member may return with a release that cannot read it, and should get a snapshot instead. Entries that
+    /// an actively replicating follower needs are still kept.
     private func catchUpEntries(without entry: LogIndex, _ context: MemberContext) -> UInt64 {
         let progress = context.node.status.progress
         let needed: [LogIndex] = progress.ids.compactMap { progress[$0] }
@@ -118,7 +119,7 @@ struct SnapshotCoordinator {
     }
 
     /// Drops old entries from memory between snapshots if they are large. A leader keeps the entries that a follower
-    /// lacks, until the limits of the next snapshot apply.
+    /// lacks, until the next snapshot compacts the log.
     /// - Parameter bytes: The size of the entries applied since the log was last within its limit. It is set to 0 when
     ///   the log is within the limit again.
     mutating func trimLog(_ context: MemberContext, bytes: inout Int) {
@@ -152,9 +153,9 @@ struct SnapshotCoordinator {
 
     // MARK: Snapshots for peers
 
-    /// Step 1 of sending: queues raft's request to send a snapshot, until the backend file is in a known state. A
-    /// member in quarantine or with a damaged file sends none. A peer whose disk hangs gets none, because they would
-    /// pile up there.
+    /// Queues raft's request to send a snapshot to a peer; it waits until the backend file can be copied. A member with
+    /// wrong or damaged data sends no snapshot. A peer whose disk hangs gets none, because snapshots would pile up
+    /// there.
     mutating func send(_ message: Message, _ context: MemberContext) {
         let isStalled = context.health.reports(of: [message.to]).contains(where: \.report.isStalled)
         guard context.quarantine == nil, !context.hasDamagedPage, !isStalled, sending.request(message, at: context.now)
@@ -163,8 +164,8 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// Step 2 of sending: fixes the snapshot's metadata once the file's state is known, which is when a commit of all
-    /// changes has just begun or there is nothing to commit.
+    /// Sets the index, term and membership of the snapshots that wait to be sent, to match the backend file. That is
+    /// possible when a commit of all changes has just begun, or when there is nothing to commit.
     /// - Returns: Whether the backend thread is to copy the file after the commit.
     mutating func copiesDatabase(isCommitting: Bool, _ context: MemberContext) -> Bool {
         guard sending.isWaiting else { return false }
@@ -189,7 +190,7 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// Step 3 of sending: hands the snapshot messages to the network, with the copy that the backend thread has begun.
+    /// Hands the waiting snapshot messages to the network, together with `copy`, the backend file's contents.
     mutating func databaseCopied(_ copy: BackendCopy, _ context: MemberContext) {
         guard let (messages, snapshot) = sending.copied() else {
             preconditionFailure("a copy of the database that was not requested")
@@ -200,7 +201,8 @@ struct SnapshotCoordinator {
             "the copy lacks changes that the snapshot at \(snapshot.metadata.index) promises")
         for var message in messages {
             message.snapshot = snapshot
-            // The term may have changed since raft's request; the receiver would ignore the former one.
+            // The term may have changed since raft requested the snapshot, and the receiver would ignore a message from
+            // an old term.
             message.term = context.node.term
             guard context.node.isLeader, context.quarantine == nil, !context.hasDamagedPage else {
                 sending.dropped(message.to)
@@ -211,7 +213,7 @@ struct SnapshotCoordinator {
         }
     }
 
-    /// Step 4 of sending: handles the network's report of whether the snapshot has arrived.
+    /// Handles the network's report of whether a snapshot has arrived at `peer`, and passes it on to raft.
     mutating func sent(to peer: MemberID, failed: Bool, _ context: MemberContext) {
         if let pause = sending.ended(peer, failed: failed, bytes: context.applier.backend.size, at: context.now) {
             context.log(
@@ -225,15 +227,15 @@ struct SnapshotCoordinator {
 
     // MARK: Snapshots of a leader
 
-    /// Step 1 of receiving: records that the WAL thread was given a leader's snapshot. The member's own snapshot is
-    /// dropped if it still waits for the backend, because it is older but would be recorded later in the WAL.
+    /// Records that a snapshot from the leader was handed to the WAL thread. If this member is taking its own snapshot
+    /// and has not begun to save it, that one is dropped. It is older, but would be recorded later in the WAL.
     mutating func expect(_ snapshot: Snapshot, _ context: MemberContext) {
         installation.expect(snapshot.metadata.index)
         guard own?.stage == .awaitingBackend, !context.configuration.has(.recordOlderSnapshotLast) else { return }
         own = nil
     }
 
-    /// Step 2 of receiving: records that the WAL thread has made the leader's snapshot durable.
+    /// Records that the WAL thread has made a snapshot from the leader durable, so that it can be installed.
     mutating func received(_ snapshot: Snapshot, _ context: MemberContext) {
         if installation.isInProgress, context.configuration.has(.installOneSnapshotOnly) {
             return context.fail(MemberError(.corruption, "two snapshots at once"))
@@ -241,7 +243,8 @@ struct SnapshotCoordinator {
         installation.durable(snapshot)
     }
 
-    /// Step 3 of receiving: returns, once, the snapshot whose database the backend thread is to open.
+    /// Returns the next snapshot from a leader whose database the backend thread is to open. Each is returned only
+    /// once.
     mutating func takeInstallation(_ context: MemberContext) -> Snapshot? {
         guard let snapshot = installation.take() else { return nil }
         context.log(
@@ -254,8 +257,8 @@ struct SnapshotCoordinator {
         return snapshot
     }
 
-    /// Step 4 of receiving: returns the opened snapshot, whose state replaces the member's
-    /// (`Member+Replacement.swift`).
+    /// Records that the backend thread has opened the database of the leader's snapshot at `index`, and returns that
+    /// snapshot. The caller then replaces the member's state with it.
     mutating func installed(_ index: LogIndex) -> Snapshot {
         let snapshot = installation.finish(index)
         precondition(index > self.index, "the snapshot at \(index) replaces the newer state at \(self.index)")

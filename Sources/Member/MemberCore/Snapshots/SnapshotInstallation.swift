@@ -4,10 +4,10 @@ internal import RaftCore
 /// Tracks the installation of snapshots from leaders: the WAL thread makes each one durable, and then the backend
 /// thread opens its database.
 ///
-/// Meanwhile the same or another leader may send a newer snapshot. It is opened after the one that is being opened, and
-/// older ones that have not been opened yet are skipped.
+/// Meanwhile the same or another leader may send a newer snapshot. Once the current snapshot is open, only the newest
+/// waiting one is opened next.
 ///
-/// Invariants: (1) `opening` is older than `next`; (2) both were expected, and neither is installed.
+/// Invariants: (1) `opening` is older than `next`; (2) both were handed to the WAL thread, and neither is installed.
 struct SnapshotInstallation {
     /// The index of the newest snapshot that was handed to the WAL thread.
     private var expected = LogIndex.zero
@@ -18,7 +18,7 @@ struct SnapshotInstallation {
     /// The newest durable snapshot, whose database is to be opened next.
     private var next: Snapshot?
 
-    /// Whether a snapshot is being installed, durable or not.
+    /// Whether a snapshot from a leader has arrived and is not installed yet. It need not be durable yet.
     var isExpected: Bool { expected > installed }
     /// Whether a durable snapshot is about to replace the backend file, so that commits to that file are useless. The
     /// code tests `isEmpty` because comparing the snapshots themselves with nil would copy them in each iteration.

@@ -9,8 +9,8 @@ package import RaftCore
 package struct SnapshotSending {
     /// The maximum number of concurrent snapshots (etcd's value), one for each peer.
     package static let limit = 16
-    /// The default time for which the log is kept for a follower after a snapshot has arrived there. While the follower
-    /// has not caught up, the same time is added for each GiB of the snapshot.
+    /// The default time for which the log is kept for a follower after a snapshot has arrived there. For a follower
+    /// that has not caught up by then, it is kept that long again for each GiB of the snapshot.
     package static let logRetention: Duration = .seconds(30)
     /// The pause after a failed snapshot; it doubles with each further failure, up to `longestPause`.
     package static let shortestPause: Duration = .milliseconds(500)
@@ -22,13 +22,14 @@ package struct SnapshotSending {
         var until: Instant
     }
 
-    /// Raft's snapshot requests that wait until the state of the backend file is known.
+    /// Raft's requests to send a snapshot. They wait until it is known up to which entry the backend file will hold the
+    /// state.
     private var waiting: [Message] = []
-    /// The requests for which the backend file is being copied, and the state that the file has now or will have after
-    /// the running commit.
+    /// The snapshot messages for which the backend file is being copied. `snapshot` describes what the file holds once
+    /// any running commit has ended.
     private var fixed: (messages: [Message], snapshot: Snapshot)?
     private var inFlight: [MemberID] = []
-    /// The peers to which the last snapshot failed, each with its backoff.
+    /// The peers whose last snapshot transfer failed, each with its backoff.
     private var failures: [Failure] = []
     private var keepsLogUntil = Instant(nanoseconds: 0)
     /// The peers that may still be installing their snapshots, and the time until which the log is kept for each.
@@ -39,7 +40,8 @@ package struct SnapshotSending {
     /// - Parameter logRetention: How long the log is kept for a follower after a snapshot has arrived there.
     package init(logRetention: Duration = Self.logRetention) { retention = logRetention }
 
-    /// Whether snapshot requests wait for the backend file to reach a known state.
+    /// Whether requests to send a snapshot wait until it is known up to which entry the backend file will hold the
+    /// state.
     package var isWaiting: Bool { !waiting.isEmpty && fixed == nil }
 
     /// Queues raft's request to send a snapshot to a peer.
@@ -58,8 +60,8 @@ package struct SnapshotSending {
         return true
     }
 
-    /// Assigns `snapshot` to the waiting requests. It describes the backend file once the backend thread has finished
-    /// its current work.
+    /// Sets the snapshot that the waiting peers will get. `snapshot` describes the backend file as it will be when the
+    /// backend thread has finished its current work.
     package mutating func fix(_ snapshot: Snapshot) {
         precondition(fixed == nil, "the requests for the state before would be lost")
         assert(!waiting.isEmpty, "the file is copied for no peer")
@@ -67,7 +69,8 @@ package struct SnapshotSending {
         waiting = []
     }
 
-    /// Marks the snapshots as in flight once the file has been copied, and returns their messages and metadata.
+    /// Marks the waiting snapshot messages as in flight once the backend file has been copied, and returns them with
+    /// the snapshot's metadata.
     package mutating func copied() -> (messages: [Message], snapshot: Snapshot)? {
         defer {
             fixed = nil
@@ -90,8 +93,8 @@ package struct SnapshotSending {
         guard failed else {
             if let former { failures.remove(at: former) }
             keepsLogUntil = now + retention
-            // Keep the log longer for a large database, which the receiver reads completely. If the log moved on
-            // meanwhile, the receiver would need another snapshot, again and again.
+            // Keep the log longer for a large database, because the follower reads all of it before it continues. If
+            // the log were compacted meanwhile, the follower would need another snapshot, again and again.
             receivers.append((peer, keepsLogUntil + retention * (Double(bytes) / Double(1 << 30)), .zero))
             return nil
         }
@@ -102,7 +105,7 @@ package struct SnapshotSending {
         return pause
     }
 
-    /// Extends the log's retention for each receiver that is still behind but making progress.
+    /// Keeps the log longer for each follower that has received a snapshot and is still behind, but is making progress.
     /// - Parameter match: Returns the last index that a peer has, or zero if the peer has caught up.
     package mutating func noteProgress(at now: Instant, match: (MemberID) -> LogIndex) {
         receivers = receivers.filter { now < $0.until }.map { peer, until, former in
@@ -110,11 +113,11 @@ package struct SnapshotSending {
         }
     }
 
-    /// Forgets the failures of a peer that was removed from the cluster.
+    /// Forgets the failed snapshot transfers to a peer that was removed from the cluster.
     package mutating func forget(_ peer: MemberID) { failures.removeAll { $0.peer == peer } }
 
-    /// Whether the log must not be truncated now.
-    /// - Parameter isBehind: whether a peer needs entries that would be dropped.
+    /// Returns whether the log must be kept for peers that are getting a snapshot, or have just got one.
+    /// - Parameter isBehind: Returns whether a peer needs entries that would be dropped.
     package func keepsLog(at now: Instant, isBehind: (MemberID) -> Bool = { _ in true }) -> Bool {
         !inFlight.isEmpty || !waiting.isEmpty || fixed != nil || now < keepsLogUntil
             || receivers.contains { now < $0.until && isBehind($0.peer) }

@@ -18,7 +18,7 @@ package struct AutoCompactor: Sendable {
     private static let revisionInterval: Duration = .seconds(300)
 
     private let retention: HistoryRetention
-    /// The time at which the revision is next sampled or checked.
+    /// The time at which the store's revision is next sampled, or checked for a due compaction.
     private var next: Instant
     /// The sampled revisions, oldest first.
     private var noted: [Int64] = []

@@ -10,14 +10,16 @@ internal import RaftCore
 /// A client's request for a copy, or a hash, of the backend file.
 package struct BackendCopyOrder: Sendable {
     package var address: RequestToken
-    /// The file must hold this entry's effects before it is copied.
+    /// The backend file is copied only once it holds the effects of the log entry with this index.
     package var index: LogIndex
     package var storageVersion: String
-    /// Whether the client wants only the file's hash. That needs no copy: the version that the member reads is enough.
+    /// Whether the client wants only the file's hash. The hash needs no copy, because it is computed from the file's
+    /// last committed version.
     package var isToHash = false
-    /// The time from which the request fails if a full disk still keeps its entries out of the file.
+    /// From this time on, the request fails if the disk is full and the backend file still lacks the entry at `index`.
     var fullDiskDeadline = Instant(nanoseconds: 0)
-    /// The client whose rights are checked again with the result, because the file may also get later changes.
+    /// The requesting client. Its rights are checked again when the result is ready, because the file may by then hold
+    /// later changes.
     var caller: Caller?
 }
 
@@ -45,13 +47,15 @@ struct BackendCommits {
     var schedule: CheckpointSchedule
     private var cycles: CompactionCycles
     private var nextReaderReport: Instant
-    /// A batch that waits until its entries are durable, because the backend file must not be ahead of the WAL.
+    /// A batch of changes for the backend file that waits until its entries are durable in the WAL, because the file
+    /// must not be ahead of the WAL.
     private var held: (batch: CommitBatch, sequence: UInt64)?
-    /// Whether the file is to be copied for peers, after the held batch if there is one.
+    /// Whether the backend file is to be copied as a snapshot for peers. A commit that is waiting for the WAL goes
+    /// first.
     var copiesDatabase = false
     /// Whether the running commit will never end, because it needs a damaged page. Commits resume only with a new file.
     var isAbandoned: Bool = false
-    /// The start of the running commit, and the duration at which it is next logged as stalled.
+    /// When the running commit began, and how long it must last before it is next logged as stalled.
     private var running: (since: Instant, nextReport: Duration)?
 
     init(_ configuration: MemberConfiguration, now: Instant) {
@@ -67,7 +71,7 @@ struct BackendCommits {
             compacted: context.applier.store.compactRevision, at: context.now)
     }
 
-    /// Returns whether a checkpoint is due.
+    /// Returns whether the applied changes should be committed to the backend file now.
     /// - Parameters:
     ///   - entryBytes: The memory of the entries applied since the last commit began. Even entries that change nothing
     ///     count.
@@ -88,8 +92,8 @@ struct BackendCommits {
         return schedule.due.map { $0 <= context.now } ?? false
     }
 
-    /// Returns the time of the next checkpoint, or nil if none is planned or it is overdue. An overdue one needs no
-    /// timer: it waits for another commit or for a new file, and both end with an event.
+    /// Returns the time of the next backend commit, or nil if none is planned or it is overdue. An overdue commit needs
+    /// no timer. It waits for another commit or for a new file, and either wakes the member with an event.
     func nextCommit(after now: Instant) -> Instant? { schedule.due.flatMap { $0 > now ? $0 : nil } }
 
     /// Begins a commit of everything that is applied.
@@ -102,8 +106,8 @@ struct BackendCommits {
         return true
     }
 
-    /// Hands the held batch to the backend thread once its entries are durable in the WAL, followed by any copy for
-    /// peers.
+    /// Hands the waiting batch of changes to the backend thread once its entries are durable in the WAL. A requested
+    /// copy of the file for peers follows it.
     mutating func release(into output: inout MemberOutput, _ context: MemberContext) {
         if let (batch, sequence) = held {
             guard context.node.isDurable(sequence) else { return }
@@ -114,7 +118,8 @@ struct BackendCommits {
         output.copiesDatabase = exchange(&copiesDatabase, with: false)
     }
 
-    /// Takes the held batch for a shutdown. The caller must make the WAL durable before it commits the batch.
+    /// Takes the batch of changes that waits for the WAL, at shutdown. The caller must make the WAL durable before it
+    /// commits the batch.
     mutating func takeHeld() -> CommitBatch? { held.take()?.batch }
 
     /// Returns how long the backend thread has been working on its commit, or zero if none is running.
@@ -158,10 +163,11 @@ struct BackendCommits {
 
     // MARK: Copies
 
-    /// Whether a copy waits for the next commit.
+    /// Whether a client's request for a copy or hash of the backend file waits for the next commit.
     var awaitsCommit: Bool { !copies.isEmpty }
 
-    /// Requests a copy, or the hash, of a file that holds everything applied so far.
+    /// Queues a client's request for a copy or the hash of the backend file. It is served once the file holds
+    /// everything applied so far.
     mutating func requestCopy(
         for address: RequestToken, of caller: Caller?, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
@@ -173,8 +179,8 @@ struct BackendCommits {
                 fullDiskDeadline: context.now + DiskSpace.retryInterval * 2, caller: caller))
     }
 
-    /// Returns the copies that the backend thread can make now, and answers the requests for hashes. Refuses the
-    /// requests whose entries a full disk keeps out of the file.
+    /// Returns the clients' requests for copies of the backend file that can be served now, and answers those for its
+    /// hash. Refuses a request if a full disk keeps the file from catching up.
     mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
         if context.hasDamagedPage {

@@ -7,11 +7,12 @@ package struct CheckpointSchedule {
     /// A summary of the changes that have been applied since the last commit began.
     struct Gathered {
         var bytes: Int
-        /// Whether something other than the speed of the next start depends on the commit.
+        /// Whether the commit is needed soon for another reason than to shorten the next start, for example to free
+        /// space.
         var isUrgent: Bool
     }
 
-    /// The maximum time that replaying the entries since the last checkpoint may add to a start.
+    /// The maximum time that a restart may spend on replaying the entries applied since the last backend commit.
     package static let replayLimit: Duration = .milliseconds(250)
 
     private let shortest: Duration
@@ -20,20 +21,20 @@ package struct CheckpointSchedule {
     private var oldestChange: Instant?
     private var urgentBy: Instant?
     private var replay: Duration = .zero
-    /// The time at which the next checkpoint is due, or nil while the file is up to date.
+    /// The time at which the next commit to the backend file is due, or nil while the file is up to date.
     private(set) var due: Instant?
 
     init(_ configuration: MemberConfiguration) {
         precondition(configuration.backendBatchInterval > .zero, "without an interval each entry would be committed")
         shortest = configuration.backendBatchInterval
         longest = configuration.checkpointAge
-        // The quota bounds the unwritten bytes too, because a row's pages count towards it only once they are in the
-        // file.
+        // The limit on unwritten bytes also depends on the quota, because a row's pages count towards the quota only
+        // once they are in the file.
         let quota: Int = Int(configuration.quotaBytes ?? .max)
         byteLimit = min(configuration.checkpointBytes, quota / 64, configuration.backendBacklogBytes / 32)
     }
 
-    /// Recomputes when the next checkpoint is due.
+    /// Recomputes when the next commit to the backend file is due.
     /// - Parameter gathered: The unwritten changes, or nil if a commit would write nothing.
     mutating func update(_ gathered: Gathered?, at now: Instant) {
         guard let gathered else { return began() }
@@ -41,13 +42,13 @@ package struct CheckpointSchedule {
         let isEnough: Bool = gathered.bytes >= byteLimit || replay >= Self.replayLimit
         let wait: Duration = isEnough ? shortest : longest
         let planned: Instant = since + max(shortest, wait)
-        // Even an urgent checkpoint waits briefly, because a compaction may still remove the unwritten rows.
+        // Even an urgent commit waits briefly, because a compaction may still remove the unwritten rows.
         if gathered.isUrgent, urgentBy == nil { urgentBy = now + shortest }
         oldestChange = since
         due = min(planned, urgentBy ?? planned)
     }
 
-    /// Adds the time that applying entries took to the estimate of the replay time.
+    /// Adds the time spent on applying entries to the estimate of how long a restart would take to replay them.
     mutating func applied(in duration: Duration) { replay += duration }
 
     /// Resets the schedule, because a commit of all changes has begun.

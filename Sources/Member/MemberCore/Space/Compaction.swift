@@ -5,15 +5,15 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 
-/// Removes the history of compacted revisions in slices, and proposes the compactions that the operator's retention
-/// demands.
+/// Removes the history of compacted revisions in small batches, and proposes automatic compactions as
+/// `--auto-compaction-retention` demands.
 struct Compaction {
-    /// The units of work that a compaction gets for each written row. It sorts, may hash, and removes each row, so six
-    /// units let it process twice as many rows as are written.
+    /// The work that a compaction may do for each row that clients write. A row costs up to three units, to sort, hash
+    /// and remove it. Six units thus let the compaction process twice as many rows as are written.
     private static let unitsPerRow: Int = 6
 
-    /// Responses to physical compactions, ascending by revision. They wait until the history is gone from the backend
-    /// file: before that a crash would restore it, and a backup would hold it.
+    /// The pending responses to physical compactions, ascending by revision. Each waits until the history is gone from
+    /// the backend file. Until then a crash would restore that history, and a backup would contain it.
     private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
     /// The start of the current removal of history, and the store's count of removed rows at that time.
     private var begun: (time: Instant, removedRows: Int)?
@@ -25,12 +25,12 @@ struct Compaction {
         nextSlice = now
     }
 
-    /// Whether a response waits for the next commit to the backend file.
+    /// Whether the response to a physical compaction waits for the next commit to the backend file.
     func awaitsCommit(_ context: MemberContext) -> Bool {
         !waiting.isEmpty && context.applier.store.hasUnwrittenRemoval
     }
 
-    /// Returns the time at which the next slice is due, or nil while no history is being removed.
+    /// Returns the time at which the next batch of history is to be removed, or nil while no history is being removed.
     func due(_ context: MemberContext) -> Instant? { context.applier.store.isCompacting ? nextSlice : nil }
 
     /// Holds the response to an applied physical compaction until the history is gone from the file.
@@ -39,7 +39,7 @@ struct Compaction {
         waiting.append((context.applier.store.compactRevision, address, message))
     }
 
-    /// Removes a slice of history after each pause, and further slices in proportion to this iteration's writes.
+    /// Removes a batch of compacted history after each pause, and further batches in proportion to the latest writes.
     /// - Parameters:
     ///   - ranges: The reads in progress. Those that need the history delay its removal; no new read can need it.
     ///   - isAwaited: Whether a defragmentation waits for the removal.
@@ -62,7 +62,7 @@ struct Compaction {
         }
     }
 
-    /// Removes one slice of history, and returns false if the removal has to wait.
+    /// Removes one batch of compacted history, and returns false if the removal has to wait.
     private mutating func removeSlice(
         behind ranges: inout RangeReads, isAwaited: Bool, isUrgent: Bool, _ context: MemberContext
     ) -> Bool {
@@ -98,7 +98,7 @@ struct Compaction {
         var line: LogLine = LogLine(.info, "finished scheduled compaction", ["took": GoDuration.format(took)])
         line.add("compact-revision", number: revision)
         line.add("number-of-keys-compacted", number: rows)
-        // A hash reads the whole store, so a compaction has one only if a corruption check needs it.
+        // Hashing reads the whole store, so a compaction computes a hash only if a corruption check needs one.
         if let hash = context.applier.store.compactionHashes.last, hash.revision == revision {
             line.add("hash", number: hash.hash)
         }

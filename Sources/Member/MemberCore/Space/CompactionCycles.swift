@@ -6,16 +6,17 @@ package import Platform
 /// A *cycle* is the time between two compactions. The prediction is the median of the last three cycles, so neither a
 /// single bulk load nor a single manual compaction changes it.
 package struct CompactionCycles {
-    /// Rows take up to twice their bytes in pages.
+    /// A row takes up to twice its own size in the pages of the backend file.
     private static let pageBytesPerByte: Int = 2
     /// Compactions that are further apart than this are probably manual, and their operator expects the file to shrink.
     private static let longestCycle: Duration = .seconds(2 * 3600)
 
     private var revision: Int64?
-    /// The start of the current cycle; `written` counts the bytes written since.
+    /// The time of the last compaction, or of the member's start. `written` counts the bytes written since.
     private var began: Instant
     private var written: Int = 0
-    /// The last three cycles, oldest first. Empty cycles stand for the time before the member's start.
+    /// The bytes written in each of the last three intervals between compactions, and their lengths, oldest first.
+    /// Zeros stand for intervals before the member's start.
     private var cycles: [(bytes: Int, length: Duration)] = Array(repeating: (0, .zero), count: 3)
     private var usual: (bytes: Int, length: Duration) = (0, .zero)
 
@@ -23,8 +24,8 @@ package struct CompactionCycles {
 
     package mutating func wrote(_ bytes: Int) { written += bytes }
 
-    /// Returns the free bytes that the backend file should keep. The result is 0 once twice the usual cycle has passed
-    /// without a compaction.
+    /// Returns the free bytes that the backend file should keep. The result is 0 if the last compaction was more than
+    /// twice the usual interval ago.
     /// - Parameter compacted: The revision of the store's last compaction.
     package mutating func headroom(compacted: Int64, at now: Instant) -> Int {
         if let former = exchange(&revision, with: compacted), former != compacted {
@@ -33,8 +34,8 @@ package struct CompactionCycles {
             began = now
             written = 0
         }
-        // The length is doubled by addition: this runs in each iteration, and multiplying a `Duration` takes 500
-        // instructions.
+        // `usual.length` is doubled by addition because this code runs very often, and multiplying a `Duration` takes
+        // 500 instructions.
         let isRegular: Bool = usual.length < Self.longestCycle && now - began < usual.length + usual.length
         return isRegular ? usual.bytes * Self.pageBytesPerByte : 0
     }

@@ -20,19 +20,20 @@ package enum DefragmentationProgress: Sendable {
 struct Defragmentation {
     private enum Stage {
         case idle
-        /// The run waits for the commit with this number, which writes the changes from before the request.
+        /// The defragmentation waits for the backend commit with this number, which writes the changes from before the
+        /// request.
         case awaitingCommit(Int)
         case copying(since: Instant, hasStep: Bool)
     }
 
     private var stage: Stage = .idle
-    /// The sizes of the file when the current run began.
+    /// The total and used size of the backend file when the running defragmentation began.
     private var sizesBefore: (size: Int, inUse: Int) = (0, 0)
-    /// The requests that the current run answers.
+    /// The requests that are answered when the running defragmentation ends.
     private var served: [RequestToken] = []
-    /// The requests that wait for a later run, because the current copy may hold values that have been compacted since.
-    /// Each waits until the history that was compacted at its arrival is gone. They are in ascending order of that
-    /// revision.
+    /// The requests that wait for a later defragmentation, because the running one may already have copied values that
+    /// were compacted since. Each has the compaction revision at its arrival, and waits until that history is gone.
+    /// They are in ascending order of revision.
     private var waiting: [(address: RequestToken, revision: Int64)] = []
 
     var isRequested: Bool { !waiting.isEmpty }
@@ -48,7 +49,8 @@ struct Defragmentation {
     /// replaced.
     mutating func takeStep(_ context: MemberContext) -> Bool {
         if served.isEmpty, waiting.isEmpty { return false }
-        // A copy that has begun is left to fail at its next step, which also removes the partial file.
+        // A damaged file cannot be defragmented. If copying has already begun, its next step fails and removes the
+        // partial file.
         if context.hasDamagedPage, !isCopying {
             refuseAll(context.damagedPageError, context)
             stage = .idle
@@ -94,7 +96,7 @@ struct Defragmentation {
         served = []
     }
 
-    /// Restarts the defragmentation on the new store's file.
+    /// Restarts any defragmentation, because another member's database has replaced the backend file.
     mutating func storeReplaced(_ context: MemberContext) {
         if case .copying(_, hasStep: true) = stage { preconditionFailure("a step has followed the file's replacement") }
         waiting = (served + waiting.map(\.address)).map { ($0, context.applier.store.compactRevision) }

@@ -14,8 +14,8 @@ package struct DiskSpace {
 
     func isFull(at now: Instant) -> Bool { lastRefusal.map { now - $0 < Self.retryInterval * 3 } ?? false }
 
-    /// Returns whether to wake the WAL thread, which frees space only when it has work. The result is true at most once
-    /// per `retryInterval`.
+    /// Returns whether to wake the WAL thread so that it frees disk space, which it does only when it has work. The
+    /// result is true at most once per `retryInterval`.
     mutating func takeTurnOfLog(at now: Instant) -> Bool {
         if let nextTurnOfLog, now < nextTurnOfLog { return false }
         nextTurnOfLog = now + Self.retryInterval

@@ -2,11 +2,12 @@ internal import MartletMVCC
 
 /// Gives background work time in proportion to the writes that cause it.
 ///
-/// Such work runs in slices between the writes, on the same thread. With one slice in each iteration it would fall
-/// behind without limit, because an iteration applies any number of writes. So it gets further slices for the rows of
-/// each iteration, and the writers wait for those. Slices that the work does not need at once are not saved up.
+/// Such work, for example compaction, runs in short *slices* on the thread that applies the writes. One slice per
+/// iteration of the member's loop would not keep up, because an iteration applies any number of writes. So the written
+/// rows earn further slices, and the writers wait while these run. Unused slices are not saved up.
 struct Pace {
-    /// The store's counts of written rows and bytes after the previous iteration; `current` has them after this one.
+    /// The store's total written rows and bytes as of the previous iteration of the member's loop. `current` has the
+    /// totals as of this one.
     private var former: (rows: Int, bytes: Int) = (0, 0)
     private var current: (rows: Int, bytes: Int) = (0, 0)
 
@@ -14,15 +15,15 @@ struct Pace {
     mutating func note(_ counters: StoreCounters) {
         former = current
         current = (counters.puts + counters.tombstones, counters.putBytes)
-        // A store that replaces another one counts from zero.
+        // The counters restart from zero when another member's database replaces the store.
         if current.rows < former.rows || current.bytes < former.bytes { former = current }
     }
 
-    /// Returns the number of extra slices that a kind of background work gets in this iteration.
+    /// Returns how many extra batches of a background task the latest writes have earned.
     /// - Parameters:
-    ///   - size: The units of work in one slice.
+    ///   - size: The units of work in one batch.
     ///   - unitsPerRow: The units earned for each written row, and for each written KiB. It must be well above what the
-    ///     work needs, so that a backlog shrinks while the writes continue.
+    ///     task needs, so that a backlog shrinks while the writes continue.
     func slices(of size: Int, unitsPerRow: Int) -> Int {
         func earned(by written: (rows: Int, bytes: Int)) -> Int {
             (written.rows + written.bytes / 1024) * unitsPerRow / size

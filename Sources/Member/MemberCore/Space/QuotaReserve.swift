@@ -5,19 +5,19 @@ internal import MartletEtcdProto
 package import MartletMVCC
 internal import Platform
 
-/// Implements `--quota-policy=reserve`. Near the quota the member builds a ledger of which key prefixes hold the space,
-/// and the leader compacts early. Above the quota the member refuses the writers whose data grow (``ReserveShares``).
-/// None of this state is replicated.
+/// Implements `--quota-policy=reserve`. Near the quota, the member counts the space that each key prefix uses, and the
+/// leader compacts early. Above the quota, the member refuses only the writers whose data keep growing
+/// (``ReserveShares``). None of this state is replicated.
 struct QuotaReserve {
-    /// The percentage of the quota below which the ledger is dropped, well below that at which it is built. The next
-    /// two constants are percentages of the quota too.
+    /// Below this percentage of the quota, the member stops counting the space per key prefix. It is well below the
+    /// percentage at which counting starts. The next two constants are percentages of the quota too.
     private static let ledgerEnd: Int = 70
     private static let compactionStart: Int = 90
     private static let compactionGoal: Int = 75
-    /// The percentage of the quota below which the store has left the reserve. The margin keeps a store that hovers at
-    /// its quota from resetting the writers' shares.
+    /// Below this percentage of the quota, the member forgets how much each writer has added above the quota. The
+    /// margin keeps a store that hovers at its quota from resetting those amounts.
     private static let reserveExit: Int = 95
-    /// The size of one slice of the ledger's scan, a few milliseconds of work; see
+    /// The size of one step of the scan that counts the space per key prefix, a few milliseconds of work; see
     /// `KeyValueStore.scanRows(limit:isFetched:)`.
     private static let scanSlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
@@ -27,17 +27,18 @@ struct QuotaReserve {
     private var shares: ReserveShares
     /// The store's revision, sampled once a second, back to the first sample that is older than `shortestHistory`.
     private var samples: [(at: Instant, revision: Int64)] = []
-    /// The number of leases when the quota was reached. Leases have no prefix, so all further ones share an account.
+    /// The number of leases when the quota was reached. Space above the quota is shared out by key prefix, and all
+    /// further leases together count as one prefix.
     private var leasesAtMark: Int?
     private var nextSample: Instant
     private var nextCompaction: Instant
     private var nextRefusalLine: Instant
-    /// The prefix that the last warning named as filling the store, and the time from which another may be named.
+    /// The key prefix that the last "nearly full" warning blamed, and the earliest time for the next such warning.
     private var named: (prefix: [UInt8]?, until: Instant)?
-    /// The state of fetching the rows of the scan's next slice into memory.
+    /// The progress of loading from disk the rows that are next counted towards their key prefixes.
     var rows: AwaitedRead.Rows = .unchecked
 
-    /// Creates the reserve, or returns nil if the configuration has none.
+    /// Returns nil unless the configuration has a quota and `--quota-policy=reserve`.
     init?(_ configuration: MemberConfiguration, now: Instant) {
         guard let quota = configuration.quotaBytes, configuration.reserveBytes > 0 else { return nil }
         self.quota = Int(quota)
@@ -52,13 +53,14 @@ struct QuotaReserve {
 
     // MARK: Changes
 
-    /// Refuses a write whose writer has used up its share of the reserve. A write that would exceed the whole reserve
-    /// is left to the NOSPACE alarm.
+    /// Refuses a write above the quota if its writer has used up its share of the extra space there, the reserve. A
+    /// write that would exceed the whole reserve is left to the NOSPACE alarm.
     mutating func check(
         _ kind: ProposalKind, _ message: [UInt8], from client: ClientKey, _ context: MemberContext
     ) throws(EtcdError) {
         let store: KeyValueStore = context.applier.store
-        // Track connections before the quota is reached, so that well-behaved writers do not count as new ones then.
+        // Start tracking connections before the quota is reached. Above it, new connections get less space, and
+        // well-behaved writers must not count as new.
         if store.ledger != nil { shares.note(client, at: context.now) }
         guard let bound = kind.costBound(message), store.bytesForQuota + Int(bound) >= quota else { return }
         var cost: Int = Int(try context.decode { () throws(WireError) in try kind.cost(message) })
@@ -76,8 +78,8 @@ struct QuotaReserve {
             let change: ReserveShares.Change = try Self.change(by: put, in: message, context)
             if put.ignoresValue { cost += change.length }
             let prefix: [UInt8] = SpaceLedger.prefix(of: message.span.bytes.extracting(put.key))
-            // Until the ledger is complete any prefix may be the runaway writer, so a client that creates a key must
-            // retry.
+            // Until the space per key prefix has been counted, it is unknown which prefix is filling the store. A
+            // client that creates a key must therefore retry.
             guard store.ledger?.isMarked == true || change.growth != nil else { throw .retryElsewhere }
             let growth: Int = store.ledger.flatMap { $0.isMarked ? $0.account(of: prefix).growth : nil } ?? 0
             let verdict: ReserveShares.Verdict = shares.judge(change, held: growth + cost, used: used)
@@ -119,8 +121,8 @@ struct QuotaReserve {
         context.log(.warn, "the quota is reached: writers that grow are refused, all others go on", fields(context))
     }
 
-    /// Stores the ledger's marks in the backend. Once history is compacted, the rows alone do not show that a key has
-    /// grown or has replaced another one.
+    /// Stores in the backend how much space each key prefix used when the quota was reached. This cannot be recomputed
+    /// after a compaction, because the rows no longer show that a key has grown or replaced another.
     private func storeMarks(_ context: MemberContext) {
         let store = context.applier.store
         let backend = context.applier.backend
@@ -155,8 +157,9 @@ struct QuotaReserve {
         store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
     }
 
-    /// Runs a slice of the scan that builds the ledger. The member calls this in each iteration.
-    /// - Returns: The rows that another thread has to bring into memory for the next slice.
+    /// Runs a step of the scan that counts the space per key prefix. The member calls this in each iteration of its
+    /// loop.
+    /// - Returns: The rows that another thread has to load from disk for the next step.
     mutating func scan(_ context: MemberContext) -> ScanPrefetch? {
         let store: KeyValueStore = context.applier.store
         beginLedger(of: store)
@@ -175,8 +178,8 @@ struct QuotaReserve {
 
     func hasWork(_ context: MemberContext) -> Bool { rows == .unchecked && context.applier.store.hasRowsToScan }
 
-    /// Samples the revision once a second, updates the reserve's state, and compacts early if needed. The member calls
-    /// this once a tick.
+    /// Once a second, samples the store's revision, checks its size against the quota, and compacts early if needed.
+    /// The member calls this once a tick.
     mutating func tick(_ context: MemberContext) {
         guard context.now >= nextSample else { return }
         nextSample = context.now + .seconds(1)
@@ -219,7 +222,7 @@ struct QuotaReserve {
 
     // MARK: History
 
-    /// Proposes a compaction of the oldest history, if the store is nearly full and that frees much.
+    /// Proposes a compaction of the oldest history, if the store is nearly full and that frees enough space.
     private mutating func compact(through newest: Int64, _ context: MemberContext) {
         let store: KeyValueStore = context.applier.store
         let used: Int = store.bytesForQuota
@@ -228,8 +231,8 @@ struct QuotaReserve {
             store.removedRevision == store.compactRevision,
             let found = store.ledger?.compaction(freeing: used - percent(Self.compactionGoal), through: newest)
         else { return }
-        // A compaction reads all rows, so it must free enough to be worthwhile. Within the reserve the threshold falls,
-        // so that it comes before a well-behaved writer has used up its share.
+        // A compaction reads all rows, so it must free enough to be worthwhile. Above the quota that threshold falls,
+        // so that the compaction happens before a well-behaved writer is refused.
         let much: Int = used < quota ? quota / 16 : min(quota / 16, (quota + size - used) / 32)
         var request: [UInt8] = []
         Wire.appendVarintField(1, UInt64(found.revision), to: &request)
@@ -246,13 +249,14 @@ struct QuotaReserve {
 }
 
 extension MemberConfiguration {
-    /// Returns whether the store in a file of this length may be so full that ``scan(_:sizes:)`` scans it.
+    /// Returns whether a backend file of this length may be so near the quota that ``scan(_:sizes:)`` has to count its
+    /// space per key prefix.
     package func mayScan(fileBytes: Int64) -> Bool {
         reserveBytes > 0 && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
     }
 
-    /// Builds the ledger of a nearly full store before the member starts, so that the member's first decision is as
-    /// good as its later ones. This call blocks.
+    /// Counts the space per key prefix in a nearly full store before the member starts. The member can then tell from
+    /// its first write on which writers to refuse. This call blocks.
     /// - Parameter sizes: The sizes of the store's rows. Without them the rows are read again.
     package func scan(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
         QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)

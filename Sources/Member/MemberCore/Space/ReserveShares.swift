@@ -3,8 +3,9 @@ internal import Platform
 /// Decides who may write while a store is above its quota. This is a pure state machine; see docs/internals/storage.md,
 /// "The reserve".
 ///
-/// Each kind of write has a ceiling, and a writer may hold only a part of the space that is free below it. So a runaway
-/// writer stops while there is headroom for the others, and no number of them takes the space above their ceiling.
+/// The reserve is extra space above the quota. Each kind of write may fill it only up to a ceiling, and one writer may
+/// take only a part of the free space below that ceiling. A writer that keeps adding data thus stops while the others
+/// still have room. Even many such writers cannot pass their ceiling.
 struct ReserveShares {
     /// The effect of a put on the size of its key's value.
     struct Change {
@@ -12,7 +13,8 @@ struct ReserveShares {
         /// The bytes by which the put grows the value, which remain after the next compaction. It is nil for a new key.
         var growth: Int?
 
-        /// The effect of a lease grant. A lease's row is short, and lasts as long as the lease.
+        /// A lease grant, which counts as a put of minimal growth. A lease's row is short, and lasts only as long as
+        /// the lease.
         static let lease: Change = Change(length: 1, growth: 1)
 
         /// Whether the put is small enough to be the renewal of a Kubernetes node lease or leader election, or the
@@ -22,7 +24,8 @@ struct ReserveShares {
 
     enum Verdict: Comparable {
         case admitted
-        /// The write is admitted only if its connection's own share has headroom too.
+        /// The write's key prefix has used up its share of the space above the quota. The write is admitted only if its
+        /// connection still has room in its own share.
         case needsConnection
         case refused
     }
@@ -33,7 +36,7 @@ struct ReserveShares {
         var bytes: Int = 0
     }
 
-    /// Connections younger than this share one account, so that reconnecting gains nothing.
+    /// Connections younger than this share one allowance of space above the quota, so that reconnecting gains nothing.
     private static let probation: Duration = .seconds(10)
     private static let idleLimit: Duration = .seconds(60)
     private static let connectionLimit: Int = 4096
@@ -44,7 +47,7 @@ struct ReserveShares {
 
     init(size: Int) { self.size = size }
 
-    /// Decides whether a write fits into its prefix's share of the reserve.
+    /// Decides whether a write fits into its key prefix's share of the reserve, the extra space above the quota.
     /// - Parameters:
     ///   - held: The bytes of the reserve that the prefix would hold after the write.
     ///   - used: The bytes of the reserve that are in use.
@@ -53,15 +56,15 @@ struct ReserveShares {
             return held <= (size / 2 - used) / 2 ? .admitted : .refused
         }
         if held <= (size / 4 * 3 - used) / 2 { return .admitted }
-        // A write that shrinks its value gets a higher ceiling, since no runaway writer can shrink for ever. So a
-        // Kubernetes finalizer can be removed even if its prefix has used up its share.
+        // A write that shrinks its value may use more of the space above the quota, because no value can shrink for
+        // ever. So a Kubernetes finalizer can be removed even if its key prefix has used up its share.
         if growth < 0, held <= size / 8 * 7 - used { return .admitted }
         return change.isRenewal ? .needsConnection : .refused
     }
 
-    /// Returns whether a renewal may exceed its prefix's share, and if so charges it to its connection. The usage of
-    /// both counts, so a busy connection stops before the quiet ones under the same prefix, and many busy ones stop
-    /// together.
+    /// Returns whether a small update may exceed its key prefix's share of the space above the quota, and if so charges
+    /// it to its connection. What the prefix and the connection have used both count. So a busy connection stops before
+    /// the quiet ones under the same prefix, and many busy ones stop together.
     mutating func charge(_ client: ClientKey, _ cost: Int, held: Int, used: Int, at now: Instant) -> Bool {
         let known: Connection? = connections[client].flatMap { now - $0.since >= Self.probation ? $0 : nil }
         guard held / 2 * 3 + ((known?.bytes ?? newcomersBytes) + cost) * 2 <= size - used else { return false }
@@ -75,8 +78,8 @@ struct ReserveShares {
         connections[client, default: Connection(since: now, last: now)].last = now
     }
 
-    /// Decays the bytes charged to connections, at about the pace at which compactions free them, and forgets idle
-    /// connections. The caller invokes this once a second.
+    /// Reduces the bytes that count against each connection, about as fast as compactions free them. Also forgets idle
+    /// connections. Call this once a second.
     mutating func age(at now: Instant) {
         newcomersBytes = newcomersBytes * 31 / 32
         connections = connections.compactMapValues {

@@ -23,8 +23,8 @@ struct SpaceAlarm {
     }
 
     /// Refuses a write that would take the backend over its quota, and raises the alarm that makes every member refuse
-    /// such writes. On a full disk it refuses any write that needs space, unless a quorum has space, because the
-    /// remaining space must serve deletions.
+    /// such writes. On a full disk it refuses any write that needs space, to leave room for deletions. That rule does
+    /// not apply while a quorum has space.
     mutating func check(
         _ kind: ProposalKind, _ message: [UInt8], _ context: MemberContext
     ) throws(EtcdError) {
@@ -35,7 +35,7 @@ struct SpaceAlarm {
         }
         guard let quota = context.configuration.alarmBytes else { return }
         let size = Int64(context.applier.store.bytesForQuota)
-        // Usually even the upper bound fits, and the exact cost need not be computed.
+        // Usually even an upper bound of the write's size fits into the quota, so the request need not be decoded.
         if size + bound < quota { return }
         let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
         assert(cost <= bound, "a request costs \(cost), above its bound of \(bound): it could exceed the quota")
@@ -45,8 +45,8 @@ struct SpaceAlarm {
         throw .noSpace
     }
 
-    /// Proposes the NOSPACE alarm, unless this member still holds compacted history because it is slow, is catching up
-    /// or cannot write. The alarm stops writes on all members, and the others may still have headroom.
+    /// Proposes the NOSPACE alarm, unless this member has yet to remove compacted history. It may be slow, catching up
+    /// or unable to write, while the others still have room. The alarm would stop writes on all members.
     mutating func raise(_ context: MemberContext) {
         let store = context.applier.store
         guard store.removedRevision == store.compactRevision || context.configuration.has(.alarmForOwnBacklog) else {
@@ -57,7 +57,7 @@ struct SpaceAlarm {
         propose(raised: true, context)
     }
 
-    /// Clears this member's alarm once usage is clearly below the quota again, so that no operator has to.
+    /// Clears this member's NOSPACE alarm once usage is clearly below the quota again, so that no operator has to.
     mutating func clear(_ context: MemberContext) {
         if context.configuration.has(.alarmForOwnBacklog),
             context.applier.backend.liveBytes > context.configuration.quotaBytes ?? .max
@@ -80,7 +80,8 @@ struct SpaceAlarm {
         assert(!isChanging, "two proposals would change the alarm, in an unknown order")
         isChanging = true
         let request = InternalRequestEncoder.noSpaceAlarm(of: context.localID, raised: raised)
-        // The entry carries no identity, because only clients' alarms are checked, and that before they are proposed.
+        // The entry carries no user identity. Permissions are checked only for alarms from clients, before they are
+        // proposed.
         context.propose(own: .alarm, until: context.now + context.configuration.requestTimeout) {
             ProposalKind.alarm.entry(request, requestID: $0)
         }

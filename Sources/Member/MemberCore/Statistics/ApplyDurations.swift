@@ -3,8 +3,8 @@ internal import MartletApply
 internal import MartletEtcdProto
 internal import Platform
 
-/// Durations of committed requests, by kind and result. The applier has no clock, so each request counts with its share
-/// of the iteration that applied it.
+/// How long committed requests took to apply, by kind and result. Only whole batches are timed, so each request counts
+/// with its share of its batch.
 struct ApplyDurations {
     private var all: [(kind: InternalRequest.Kind, succeeded: Bool, durations: Histogram)] = []
 

@@ -2,7 +2,7 @@ internal import Base
 internal import Platform
 
 /// Records when the latest log entries were appended, synced and committed on this member, to explain slow requests.
-/// The times are the starts of the member's iterations. The entries that one iteration appends share a record.
+/// Times are taken once per iteration of the member's loop, so the entries of one iteration share a record.
 struct EntryTimeline {
     private struct Record {
         /// The sequence number of the WAL work that writes these entries.
@@ -13,7 +13,7 @@ struct EntryTimeline {
         var committed: Instant?
     }
 
-    /// The maximum number of records. Older requests have no record.
+    /// The maximum number of appends whose times are kept. The times of older entries are dropped.
     private static let limit = 1024
 
     /// The records, in ascending order of both sequence number and index.
@@ -36,8 +36,8 @@ struct EntryTimeline {
         }
     }
 
-    /// Records that the entries up to `index` are committed. If the entries of one record are committed separately, all
-    /// count as committed with the first.
+    /// Records that the entries up to `index` are committed. Entries that were appended together all get the commit
+    /// time of the first.
     mutating func committed(through index: LogIndex, at now: Instant) {
         var i = min(position(of: index), records.count - 1)
         while i >= 0, records[i].committed == nil {
@@ -46,7 +46,8 @@ struct EntryTimeline {
         }
     }
 
-    /// Returns the times of an entry's stages, or nil if it is not committed or its record was dropped. Takes O(log n).
+    /// Returns when an entry was appended, synced and committed, or nil if it is not committed or is too old. Takes
+    /// O(log n).
     func stages(of index: LogIndex) -> (appended: Instant, synced: Instant?, committed: Instant)? {
         let i = position(of: index)
         guard i < records.count, i > 0 || records[0].lastIndex == index else { return nil }

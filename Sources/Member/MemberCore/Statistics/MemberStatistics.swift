@@ -5,7 +5,7 @@ public import MartletIntegrity
 
 /// A member's metrics and status at one moment: the source of `/metrics`, `/version`, `/health` and of `Status`.
 ///
-/// A plain copy, made in an iteration of the member. Counters run from the start of the process.
+/// This is a copy, and does not change afterwards. Counters run from the start of the process.
 public struct MemberStatistics: Sendable {
     // MARK: Identity and membership
 
@@ -24,15 +24,16 @@ public struct MemberStatistics: Sendable {
 
     // MARK: Consensus
 
-    /// The apply checksums of the last intervals of the log, which must be equal on every member.
+    /// Checksums of what the latest intervals of the log wrote to the store. They must be equal on every member.
     public var applyChecksums: [ApplyChecksum.Interval] = []
-    /// The last entry up to which each other member was found to have the same checksums, ordered by ID.
+    /// For each other member, the last entry up to which the checksums of its applied writes matched this member's. The
+    /// list is ordered by ID.
     public var applyChecksumsAgreed: [(member: MemberID, through: LogIndex)] = []
-    /// The number of times that apply checksums were compared with another member's.
+    /// The number of times that the checksums of applied writes were compared with another member's.
     public var applyChecksumComparisons: UInt64 = 0
     /// Members whose state diverged from this one's, ordered by ID.
     public var divergences: [Divergence] = []
-    /// The number of divergences found since the start.
+    /// The number of times since the start that another member's data were found to differ from this one's.
     public var divergencesFound: UInt64 = 0
     public var term = Term.zero
     /// The ID of the leader, or `.none` while no leader is known.
@@ -47,7 +48,8 @@ public struct MemberStatistics: Sendable {
     public var proposalsFailed: UInt64 = 0
     /// The number of requests that were refused because of a limit, by cause.
     public var refusals: [RefusalCause: UInt64] = [:]
-    /// How long writes have waited for the write budget, in seconds. Writes that did not wait are left out.
+    /// How long writes have waited because too many writes were in flight, in seconds. Writes that did not wait are
+    /// left out.
     public var changeWaits: Histogram = Histogram(from: 0.001, doubling: 14)
     public var leaderChanges: UInt64 = 0
     public var readIndexesFailed: UInt64 = 0
@@ -125,8 +127,8 @@ public struct MemberStatistics: Sendable {
     /// The raised alarms of all members, ordered by kind and member.
     public var alarms: [Alarm] = []
     public var slowApplies: UInt64 = 0
-    /// The reason why this member is in quarantine and serves no clients, such as data that are proven to differ from
-    /// the others'. It is nil outside quarantine.
+    /// The reason why this member serves no clients because of its data, for example that they differ from the other
+    /// members'. It is nil if there is none.
     public var quarantine: String?
     /// Whether damage has been found in the backend file.
     package var isDamaged: Bool = false

@@ -11,7 +11,8 @@ package struct ReserveStatistics: Sendable {
         /// The raw bytes with which the prefix's keys begin. It is empty if they have nothing in common.
         package var key: [UInt8]
 
-        /// Describes the prefix that is filling the store, or returns nil if there is no complete ledger.
+        /// Describes the key prefix that is filling the store, or returns nil if the space per prefix has not been
+        /// fully counted.
         init?(filling ledger: SpaceLedger?) {
             guard let ledger, ledger.isComplete else { return nil }
             let filling: (prefix: [UInt8]?, bytes: Int) = ledger.fastestGrowingPrefix
@@ -21,7 +22,7 @@ package struct ReserveStatistics: Sendable {
         }
     }
 
-    /// The size of the reserve in bytes, or 0 without a reserve.
+    /// The bytes of extra space that are allowed above the quota, or 0 if there are none.
     package var size: Int64 = 0
     /// The prefix that is filling the store, or nil unless the store is nearly full; see `SpaceLedger.filling`.
     package var filling: Prefix?

@@ -51,6 +51,8 @@ final class FakeHost: PeerHost {
             case .memberPromote(let id, _, _):
                 let error: EtcdError? = id == MemberID(7) ? nil : .memberNotFound
                 batch.responses.append(.init(callID: request.callID, range: 0..<0, error: error))
+            // A request for lease 59 gets no answer if it comes with others, as when it waits for a revocation.
+            case .lease(let question) where question.lease == LeaseID(59) && requests.count > 1: break
             case .lease(let question): answer(question, request.callID, &batch)
             case .snapshot:
                 let copy = try? copy.withLock { $0 }?()

@@ -84,8 +84,8 @@ import Testing
         #expect(try store.database.check() == [])
     }
 
-    /// Leaves of several pages need consecutive free pages, which random deletes do not leave. The vacuum must also come
-    /// to an end where joining leaves cannot fill them.
+    /// Leaves of several pages need consecutive free pages, which random deletes do not leave. The vacuum must also
+    /// come to an end where joining leaves cannot fill them.
     @Test(arguments: sizes) func randomDeletesDoNotFragmentTheFile(sizes: ClosedRange<Int>) throws {
         var random = SeededGenerator(seed: 2)
         var store = try Store()

@@ -8,8 +8,6 @@ struct PeerRecords {
     private var versions: [MemberID: String] = [:]
     /// Whether each peer runs Martlet, according to its last probe. Its version alone does not tell it from etcd.
     private var runsMartlet: [MemberID: Bool] = [:]
-    /// Whether a probe has shown that some peer runs etcd.
-    private(set) var hasEtcd: Bool = false
     /// For each peer, the version about which a warning has already been logged.
     private var warned: [MemberID: String] = [:]
     /// Whether a request for the peers' versions is in flight.
@@ -32,11 +30,13 @@ struct PeerRecords {
     /// Returns a peer's server version, or nil if it has not responded yet or did not respond to the last request.
     func version(of id: MemberID) -> String? { versions[id] }
 
+    /// Whether a probe has shown that some peer runs etcd.
+    var hasEtcd: Bool { runsMartlet.values.contains(false) }
+
     func isMartlet(_ id: MemberID) -> Bool { runsMartlet[id] == true }
 
     mutating func setProgram(of id: MemberID, isMartlet: Bool) {
         runsMartlet[id] = isMartlet
-        hasEtcd = runsMartlet.values.contains(false)
     }
 
     /// Records a warning about a member's version, and returns false if that warning has been logged before.
@@ -51,7 +51,6 @@ struct PeerRecords {
         activeSince[id] = nil
         warned[id] = nil
         runsMartlet[id] = nil
-        hasEtcd = runsMartlet.values.contains(false)
         versions[id] = nil
     }
 }

@@ -111,15 +111,21 @@ struct Leases {
         if numbers != nil { for checkpoint in due.checkpoints.joined() { lessor.proposed(checkpoint) } }
     }
 
+    /// The highest rate of revocations while a member runs etcd, which applied about 300 a second on a fast disk.
+    private static let mostRevocationsPerSecondWithEtcd: Double = 200
+    /// The time that etcd is given for one revocation, in syncs: its own two, and as much again for other entries.
+    private static let syncsPerRevocationInEtcd: Double = 4
+
     /// Returns how many expired leases may be revoked per expiry check without overloading the cluster's etcd members,
     /// or nil if it has none.
     ///
     /// etcd commits its backend, with two syncs, for each entry that deletes anything, and refuses clients while many
     /// entries wait. It does not report its progress, so the estimate uses this member's own sync times.
     private static func revocationsPerPass(_ context: MemberContext) -> Int? {
-        guard context.peers.hasEtcd, context.node.isLeader else { return nil }
+        guard context.node.isLeader, context.peers.hasEtcd else { return nil }
         let syncs = context.metrics.walFsync
-        let secondsEach = max(0.005, 4 * syncs.sum / Double(max(1, syncs.count)))
+        let meanSyncSeconds = syncs.sum / Double(max(1, syncs.count))
+        let secondsEach = max(1 / mostRevocationsPerSecondWithEtcd, syncsPerRevocationInEtcd * meanSyncSeconds)
         return max(1, Int(LessorLimits.passInterval.inSeconds / secondsEach))
     }
 

@@ -273,7 +273,7 @@ var targets: [Target] = [
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
         [
-            "Base", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
+            "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
             "MartletBackupStores", "MartletBackupRestoring", arguments,
         ]),
     .executableTarget(

@@ -1,200 +1,192 @@
-/// Who may import what. `Package.swift` says the same to the build for our own modules; this also holds for the
-/// libraries, and for what would only be noticed when a module is pulled out to stand alone.
-enum LayerRules {
-    /// Modules that say the same on every run: no clock, file, task, thread or lock, and no library.
+/// Checks the imports of each file in `Sources` against the graph of `Package.swift`, and that graph against the
+/// decisions that it cannot express. Call `importFindings` for each file, and `graphFindings` once.
+///
+/// The compiler alone does not hold a module to its dependencies: it also accepts the import of an indirect one.
+struct LayerRules {
+    /// A limit on the direct and indirect dependencies of some targets.
+    struct LinkLimit {
+        var targets: [String]
+        /// The targets may link only these modules of ours; nil sets no limit.
+        var modules: Set<String>?
+        /// The targets may link only the products of these packages; nil sets no limit.
+        var packages: Set<String>?
+        /// The targets may link no module whose path begins with one of these.
+        var excludedPaths: [String] = []
+        var reason: String
+    }
+
+    /// These modules behave the same on every run: they use no clock, file, task, thread or lock.
     static let pure: Set<String> = [
-        "ProtoJSON", "RaftCore", "RaftProto", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth", "Apply",
-        "MemberCore", "Admission",
+        "MartletAdmission", "MartletProtoJSON", "RaftCore", "MartletRaftProto", "MartletBackend", "MartletMVCC",
+        "MartletWatch", "MartletLeasing", "MartletIntegrity", "MartletAuth", "MartletApply", "MartletMemberCore",
     ]
 
-    private static let standard: Set<String> = ["Swift"]
-    private static let sockets: Set<String> = ["NIOCore", "NIOPosix", "NIOHTTP1", "NIOConcurrencyHelpers"]
-
-    static let allowed: [String: Set<String>] = [
-        "Base": ["CCRC32C", "Synchronization"],
-        "Admission": [],
-        "Platform": ["Base", "Synchronization"],
-        "POSIX": ["Platform", "CResolv", "Dispatch", "Glibc", "Musl", "Synchronization"],
-        "PlatformLinux": [
-            "Base", "Platform", "POSIX", "CCrypt", "CMalloc", "CFileSystem", "Dispatch", "Glibc", "Synchronization",
-        ],
-        // The memory behind a simulated mapping is reserved as a real one is.
-        "PlatformSim": ["Base", "Platform", "PlatformLinux", "Synchronization"],
-        "EtcdProto": ["Base", "SwiftProtobuf"],
-        "ProtoJSON": ["Base", "EtcdProto", "SwiftProtobuf"],
-        "Usage": ["Base"],
-        "RaftCore": ["Base"],
-        "RaftProto": ["Base", "RaftCore", "EtcdProto"],
-        "WAL": ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto", "Synchronization"],
-        "SnapshotStore": ["Base", "Platform", "RaftCore", "RaftProto", "EtcdProto"],
-        "Bolt": ["Base", "Platform", "CPrefetch", "Synchronization"],
-        "Backend": ["Base", "Platform", "Bolt", "EtcdProto"],
-        "MVCC": ["Base", "Backend", "EtcdProto"],
-        "Watch": ["Base", "MVCC", "Auth", "EtcdProto"],
-        "Leasing": ["Base", "Platform", "MVCC"],
-        "Integrity": ["Base", "Platform", "Backend", "MVCC"],
-        "Membership": ["Base", "Platform", "Backend", "EtcdProto", "Crypto"],
-        "Auth": ["Base", "Platform", "Backend", "MVCC", "EtcdProto"],
-        "Apply": ["Base", "RaftCore", "RaftProto", "Backend", "MVCC", "Leasing", "Auth", "Membership", "EtcdProto"],
-        "MemberCore": [
-            "Admission", "Base", "Platform", "RaftCore", "Backend", "MVCC", "Watch", "Leasing", "Integrity", "Auth",
-            "Membership",
-            "Apply", "EtcdProto", "SwiftProtobuf",
-        ],
-        "MemberRuntime": [
-            "Admission", "Base", "Platform", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt", "Backend", "MVCC",
-            "Integrity",
-            "Auth", "Membership", "Apply", "MemberCore", "EtcdProto", "Logging", "Synchronization",
-        ],
-        "Dialing": sockets.union(["Base", "POSIX", "FoundationEssentials"]),
-        "Connections": sockets.union([
-            "Admission", "Base", "PlatformLinux", "Dialing", "FoundationEssentials", "Glibc", "Logging",
-            "Synchronization",
-        ]),
-        "TLSCore": sockets.union([
-            "Base", "Platform", "POSIX", "Dialing", "NIOTLS", "NIOSSL", "SwiftASN1", "Crypto", "_CryptoExtras",
-            "Dispatch", "Glibc", "Musl", "Logging", "Synchronization",
-        ]),
-        "TLS": sockets.union([
-            "Base", "Platform", "PlatformLinux", "TLSCore", "NIOSSL", "SwiftASN1", "Crypto", "Logging",
-            "Synchronization",
-        ]),
-        "PeerTransport": sockets.union([
-            "Base", "Platform", "RaftCore", "RaftProto", "Backend", "Integrity", "Membership", "MemberCore",
-            "Connections", "TLS", "EtcdProto", "Logging", "Synchronization",
-        ]),
-        "HTTP2": sockets.union(["Admission", "Base", "Connections", "CNGHTTP2", "CZlib", "Logging", "Synchronization"]),
-        "ClientAPI": sockets.union([
-            "Admission", "Base", "Platform", "Auth", "MemberCore", "Backend", "MVCC", "Watch", "Integrity",
-            "Connections", "TLS",
-            "HTTP2", "EtcdProto", "ProtoJSON", "SwiftProtobuf", "NIOWebSocket", "Crypto", "_CryptoExtras", "SwiftASN1",
-            "Logging", "Tracing", "FoundationEssentials", "Synchronization", "Usage", "PlatformLinux",
-        ]),
-        "OTLP": ["Base", "Connections", "HTTP2", "EtcdProto", "NIOCore", "Logging", "Tracing", "Synchronization"],
-        "Proxy": sockets.union([
-            "Admission", "Base", "EtcdProto", "Connections", "TLS", "HTTP2", "SwiftProtobuf", "Logging",
-            "FoundationEssentials",
-            "Glibc", "Synchronization",
-        ]),
-        "ServerCore": sockets.union([
-            "Admission", "Base", "Platform", "PlatformLinux", "EtcdProto", "Integrity", "MemberCore", "MemberRuntime",
-            "Membership",
-            "Connections", "TLS", "PeerTransport", "HTTP2", "ClientAPI", "OTLP", "SwiftProtobuf", "Logging", "Tracing",
-            "FoundationEssentials", "Synchronization", "CConsole",
-        ]),
-        "MartletServer": [
-            "Base", "Platform", "PlatformLinux", "MemberCore", "Connections", "PeerTransport", "ClientAPI",
-            "ServerCore", "Logging", "ServiceLifecycle", "Synchronization",
-        ],
-        "martlet": [
-            "Admission", "Base", "Platform", "PlatformLinux", "MemberCore", "HTTP2", "ServerCore", "Connections", "TLS",
-            "Proxy",
-            "NIOCore", "NIOPosix", "Logging", "CLibYAML", "CProcess",
-            "Dispatch", "FoundationEssentials", "Glibc", "Synchronization",
-        ],
-        "martlet-bench": sockets.union([
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "TLS", "HTTP2", "Logging", "ArgumentParser", "Histogram",
-            "Foundation", "Synchronization",
-        ]),
-        "Simulation": ["Base", "Platform", "Synchronization"],
-        "Checkers": ["EtcdProto", "SwiftProtobuf", "Foundation"],
-        "ClusterSimulation": [
-            "Base", "Platform", "PlatformLinux", "PlatformSim", "RaftCore", "Backend", "MVCC", "Watch", "Integrity",
-            "Auth", "Membership", "Apply", "MemberCore", "MemberRuntime", "EtcdProto", "Checkers", "Simulation",
-            "Bolt", "SwiftProtobuf", "Yams", "Foundation", "Synchronization",
-        ],
-        "martlet-sim": [
-            "Checkers", "ClusterSimulation", "Simulation", "ArgumentParser", "Foundation",
-            "Synchronization",
-        ],
-        // It uses POSIX, Dialing and TLSCore on Linux alone.
-        "MartletClient": [
-            "Base", "EtcdProto", "SwiftProtobuf", "GRPCCore", "GRPCNIOTransportHTTP2Posix", "AsyncAlgorithms",
-            "NIOCore", "NIOSSL", "Logging", "ServiceLifecycle", "Synchronization", "FoundationEssentials", "Foundation",
-            "NIOPosix", "NIOHTTP2", "Tracing", "CoreMetrics", "NIOHPACK", "POSIX", "Dialing", "TLSCore",
-        ],
-        "MartletClientConfiguration": ["MartletClient", "Configuration"],
-        "MartletTesting": ["MartletClient", "MartletServer", "Logging", "FoundationEssentials"],
-        "martletctl": sockets.union([
-            "CProcess",
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "MartletClient", "Operations", "CommandSupport",
-            "SwiftProtobuf", "AsyncAlgorithms", "ArgumentParser", "Logging", "Dispatch", "FoundationEssentials",
-            "Glibc", "Synchronization", "Usage", "Administration", "Streams", "BackupFormat", "BackupStores",
-            "BackupRestoring", "BackupRecording",
-        ]),
-        "Administration": [
-            "Base", "EtcdProto", "Usage", "Membership", "MemberCore", "MartletClient", "SwiftProtobuf", "NIOCore",
-            "NIOPosix", "NIOSSL", "Connections", "HTTP2", "Logging", "FoundationEssentials", "Glibc", "Synchronization",
-            "PlatformLinux", "TLSCore",
-        ],
-        "Operations": [
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "RaftCore", "RaftProto", "WAL", "SnapshotStore", "Bolt",
-            "Backend", "MVCC", "Membership", "MemberCore", "MemberRuntime", "Apply", "Auth", "Streams", "Crypto",
-            "SwiftProtobuf", "FoundationEssentials", "Synchronization", "Dispatch",
-        ],
-        "Streams": ["Base", "Platform", "PlatformLinux", "CZlib", "CZstd", "Crypto", "FoundationEssentials"],
-        "BackupFormat": [
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "Backend", "Streams", "Operations", "Dispatch",
-            "Synchronization",
-        ],
-        "BackupStores": [
-            "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "AsyncHTTPClient", "Crypto",
-            "Connections", "TLS", "NIOCore", "NIOPosix", "NIOHTTP1", "Logging", "Dispatch", "Glibc",
-            "FoundationEssentials", "Synchronization",
-        ],
-        "BackupRestoring": [
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "Bolt", "Backend", "Membership", "Operations",
-            "BackupFormat", "FoundationEssentials",
-        ],
-        "BackupRecording": sockets.union([
-            "Base", "Platform", "PlatformLinux", "EtcdProto", "Bolt", "MartletClient", "Streams", "Operations",
-            "BackupFormat", "BackupStores", "BackupRestoring", "SwiftProtobuf",
-            "Dispatch", "FoundationEssentials", "Synchronization",
-        ]),
-        "CommandSupport": [
-            "Base", "Platform", "PlatformLinux", "Streams", "Operations", "BackupFormat", "BackupStores",
-            "BackupRestoring", "ArgumentParser", "Glibc", "FoundationEssentials",
-        ],
-        "martletutl": [
-            "Base", "Platform", "PlatformLinux", "MVCC", "Membership", "MemberRuntime", "Operations", "CommandSupport",
-            "BackupFormat", "BackupRestoring", "ArgumentParser", "FoundationEssentials",
-        ],
+    /// A pure module may depend on other pure modules and on these, which do I/O only through `Platform`'s protocols.
+    private static let usableByPure: Set<String> = [
+        "Base", "Platform", "MartletEtcdProto", "MartletBolt", "MartletMembership", "SwiftProtobuf",
     ]
 
-    /// Names that reach what a pure module must not: time, chance, concurrency, output.
-    private static let impure = [
+    /// A pure module must not contain these names, which reach time, randomness, concurrency or output.
+    private static let impureNames: [String] = [
         "ContinuousClock", "SuspendingClock", "SystemRandomNumberGenerator", "Task {", "Task.detached", "Task.sleep",
         "async ", "await ", "Mutex(", "Atomic(", "print(",
     ]
 
-    static func findings(_ file: SourceText) -> [Finding] {
+    /// The manifest does not list the toolchain's modules. These bypass `Platform`, so each names who may import it.
+    private static let toolchainImporters: [String: Set<String>] = [
+        "Glibc": [
+            "MartletPOSIX", "MartletPlatformLinux", "MartletConnections", "MartletTLSCore", "MartletProxy",
+            "MartletAdministration", "MartletBackupStores", "MartletCommandSupport", "martlet", "martletctl",
+        ],
+        "Musl": ["MartletPOSIX", "MartletTLSCore"],
+        "Dispatch": [
+            "MartletPOSIX", "MartletPlatformLinux", "MartletTLSCore", "MartletOperations", "MartletBackupFormat",
+            "MartletBackupStores", "MartletBackupRecording", "martlet", "martletctl",
+        ],
+        "FoundationEssentials": [
+            "MartletDialing", "MartletConnections", "MartletClientAPI", "MartletProxy", "MartletServerCore",
+            "MartletClient", "MartletTesting", "MartletAdministration", "MartletOperations", "MartletStreams",
+            "MartletBackupStores", "MartletBackupRestoring", "MartletBackupRecording", "MartletCommandSupport",
+            "martlet", "martletctl", "martletutl",
+        ],
+        // The client imports it only where `FoundationEssentials` is missing. The other modules are not shipped.
+        "Foundation": ["MartletClient", "Checkers", "ClusterSimulation", "martlet-sim", "martlet-bench"],
+    ]
+
+    private static let serverPackages: Set<String> = [
+        "swift-nio", "swift-nio-ssl", "swift-protobuf", "swift-crypto", "swift-asn1", "swift-log",
+        "swift-distributed-tracing",
+    ]
+
+    private static let linkLimits: [LinkLimit] = [
+        LinkLimit(
+            targets: ["RaftCore"], modules: ["Base", "CMartletCRC32C"], packages: [],
+            reason: "raft is a library that stands alone"),
+        LinkLimit(
+            targets: ["Simulation"], modules: ["Base", "CMartletCRC32C", "Platform"], packages: [],
+            reason: "the simulator is a library that stands alone"),
+        LinkLimit(
+            targets: ["Checkers"], modules: ["Base", "CMartletCRC32C", "MartletEtcdProto"],
+            packages: ["swift-protobuf"], reason: "the checkers share no logic with the store that they judge"),
+        LinkLimit(
+            targets: ["MartletWAL", "MartletSnapshotStore", "MartletMVCC"], packages: ["swift-protobuf"],
+            reason: "`make quick` fetches no other package"),
+        LinkLimit(
+            targets: ["MartletMemberRuntime"], packages: ["swift-protobuf", "swift-crypto", "swift-log"],
+            excludedPaths: ["Sources/Network/", "Sources/Support/POSIX", "Sources/Support/PlatformLinux"],
+            reason: "a member must also run on the simulator's disk, clock and network"),
+        LinkLimit(
+            targets: ["martlet"], packages: serverPackages,
+            reason: "the server links only the packages that it needs to serve"),
+        LinkLimit(
+            targets: ["MartletServer"], packages: serverPackages.union(["swift-service-lifecycle"]),
+            reason: "the embedded server adds only swift-service-lifecycle to the server's packages"),
+        LinkLimit(
+            targets: ["martlet", "MartletServer"],
+            excludedPaths: ["Sources/Client/", "Sources/Backup/", "Sources/Operations/"],
+            reason: "the server contains neither the client nor the tools"),
+        LinkLimit(
+            targets: ["MartletClient", "MartletClientConfiguration"],
+            modules: [
+                "Base", "CMartletCRC32C", "Platform", "MartletEtcdProto", "MartletPOSIX", "CMartletResolv",
+                "MartletDialing", "MartletTLSCore", "MartletClient",
+            ], reason: "the client needs none of the server's system libraries"),
+        LinkLimit(
+            targets: ["martlet", "martletctl", "martletutl", "MartletServer", "MartletTesting"],
+            excludedPaths: ["Sources/Simulation/", "Tests/"],
+            reason: "shipped code contains neither the simulator nor the tests' modules"),
+    ]
+
+    var graph: PackageGraph
+
+    /// Returns the imports that a file's target may not have, and the impure names in a pure module.
+    func importFindings(_ file: SourceText) -> [Finding] {
         guard file.path.hasPrefix("Sources/") else { return [] }
-        guard let allowed = allowed[file.target] else {
-            return [Finding(path: file.path, line: 0, message: "module \(file.target) is not in the table of layers")]
+        guard let target = graph.target(containing: file.path) else {
+            return [Finding(path: file.path, line: 0, message: "no target of Package.swift has this file")]
         }
         var found: [Finding] = []
-        for (number, line) in file.lines.enumerated() {
-            if let module = importedModule(line.code).map(folder), !allowed.contains(module), !standard.contains(module)
-            {
-                found.append(
-                    Finding(
-                        path: file.path, line: number + 1, message: "\(file.target) may not import \(module)"))
+        for (index, line) in file.lines.enumerated() {
+            if let module = Self.importedModule(line.code), let reason = Self.objection(to: module, in: target) {
+                let message = "\(target.name) may not import \(module): \(reason)"
+                found.append(Finding(path: file.path, line: index + 1, message: message))
             }
-            guard pure.contains(file.target) else { continue }
-            for name in impure where line.code.has(name) {
-                found.append(
-                    Finding(path: file.path, line: number + 1, message: "`\(name)` in \(file.target), which is pure"))
+            guard Self.pure.contains(target.name) else { continue }
+            for name in Self.impureNames where line.code.has(name) {
+                let message = "`\(name)` in \(target.name), which is pure"
+                found.append(Finding(path: file.path, line: index + 1, message: message))
             }
         }
         return found
     }
 
-    /// The table has the names of the folders, which lack the modules' prefix.
-    private static func folder(of module: String) -> String {
-        ["MartletServer", "MartletClient"].contains(module) ? module : module.replacing("Martlet", with: "")
+    /// Returns the dependencies that break a rule, and the names in the rules that the manifest lacks.
+    func graphFindings() -> [Finding] {
+        let messages = unknownTargets() + misorderedDependencies() + impureDependencies() + exceededLinkLimits()
+        return messages.map { Finding(path: "Package.swift", line: 0, message: $0) }
     }
 
-    /// `WAL` for `public import WAL`, `import struct WAL.Record`; nil for other lines.
+    /// Returns why a target may not import a module, or nil if it may.
+    private static func objection(to module: String, in target: PackageGraph.Target) -> String? {
+        if module == "Swift" { return nil }
+        if module == "Synchronization" { return pure.contains(target.name) ? "a pure module has no locks" : nil }
+        if let importers = toolchainImporters[module] {
+            return importers.contains(target.name) ? nil : "`LayerRules.toolchainImporters` does not allow it"
+        }
+        return target.dependencies.contains { $0.name == module } ? nil : "Package.swift lists no such dependency"
+    }
+
+    /// A renamed target would silently escape the rules that have its old name.
+    private func unknownTargets() -> [String] {
+        let named = Self.pure.union(Self.linkLimits.flatMap(\.targets)).union(Self.toolchainImporters.values.joined())
+        return named.subtracting(graph.targets.map(\.name)).sorted().map { "the layer rules name a missing \($0)" }
+    }
+
+    /// The manifest lists the lowest layer first, and its selection by `MARTLET_TARGETS` relies on that order.
+    private func misorderedDependencies() -> [String] {
+        var earlier: Set<String> = []
+        var messages: [String] = []
+        for target in graph.targets {
+            let ours = target.dependencies.filter { $0.package == nil }
+            for dependency in ours where !earlier.contains(dependency.name) {
+                messages.append("\(target.name) depends on \(dependency.name), which does not stand above it")
+            }
+            earlier.insert(target.name)
+        }
+        return messages
+    }
+
+    private func impureDependencies() -> [String] {
+        let allowed = Self.pure.union(Self.usableByPure)
+        var messages: [String] = []
+        for target in graph.targets where Self.pure.contains(target.name) {
+            for dependency in target.dependencies where !allowed.contains(dependency.name) {
+                messages.append("\(target.name) is pure, and may not depend on \(dependency.name)")
+            }
+        }
+        return messages
+    }
+
+    private func exceededLinkLimits() -> [String] {
+        var messages: [String] = []
+        for limit in Self.linkLimits {
+            for target in limit.targets.compactMap(graph.target(named:)) {
+                for dependency in graph.transitiveDependencies(of: target) where !permits(limit, dependency) {
+                    messages.append("\(target.name) may not link \(dependency.name): \(limit.reason)")
+                }
+            }
+        }
+        return messages
+    }
+
+    private func permits(_ limit: LinkLimit, _ dependency: PackageGraph.Dependency) -> Bool {
+        if let package = dependency.package { return limit.packages?.contains(package) ?? true }
+        let path = graph.target(named: dependency.name)?.path ?? ""
+        if limit.excludedPaths.contains(where: path.hasPrefix) { return false }
+        return limit.modules?.contains(dependency.name) ?? true
+    }
+
+    /// Returns `Base` for `public import Base` and for `import struct Base.Mailbox`, and nil for a line without one.
     static func importedModule(_ code: String) -> String? {
         guard code.has("import") else { return nil }
         var words = code.split(whereSeparator: { $0 == " " || $0 == "." })

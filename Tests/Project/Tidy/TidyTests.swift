@@ -20,6 +20,9 @@ import Testing
         return files.sorted { $0.path < $1.path }
     }()
 
+    /// All tests share this task, so that SwiftPM evaluates the manifest once.
+    static let graph: Task<PackageGraph, any Error> = Task { try await PackageGraph.load() }
+
     static func expectNone(_ findings: [Finding]) {
         for finding in findings { Issue.record(Comment(rawValue: finding.description)) }
     }
@@ -29,8 +32,14 @@ import Testing
         #expect(Self.files.contains { $0.path == "Sources/Support/Base/CRC32C.swift" })
     }
 
-    @Test func importsKeepToTheLayers() {
-        Self.expectNone(Self.files.flatMap(LayerRules.findings))
+    @Test func importsKeepToTheLayers() async throws {
+        let rules = LayerRules(graph: try await Self.graph.value)
+        Self.expectNone(Self.files.flatMap(rules.importFindings))
+    }
+
+    @Test func dependenciesKeepToTheLayers() async throws {
+        let rules = LayerRules(graph: try await Self.graph.value)
+        Self.expectNone(rules.graphFindings())
     }
 
     @Test func codeKeepsToTheStyle() {
@@ -93,7 +102,13 @@ import Testing
             path: "Sources/Storage/Bolt/A.swift", code: "public import struct NIOCore.ByteBuffer", expected: "NIOCore"),
         Violation(path: "Sources/Storage/WAL/A.swift", code: "import Glibc", expected: "Glibc"),
         Violation(path: "Sources/Storage/WAL/A.swift", code: "public import Platform", expected: nil),
-        Violation(path: "Sources/Storage/Elsewhere/A.swift", code: "let a = 1", expected: "table of layers"),
+        Violation(path: "Sources/Storage/MVCC/A.swift", code: "import MartletBolt", expected: "no such dependency"),
+        Violation(path: "Sources/Storage/MVCC/A.swift", code: "import Synchronization", expected: "no locks"),
+        Violation(path: "Sources/Storage/WAL/A.swift", code: "import Synchronization", expected: nil),
+        Violation(path: "Sources/Commands/martlet/A.swift", code: "import Foundation", expected: "may not import"),
+        Violation(path: "Sources/Commands/martlet/A.swift", code: "import FoundationEssentials", expected: nil),
+        Violation(path: "Sources/Client/MartletClient/A.swift", code: "import MartletPOSIX", expected: nil),
+        Violation(path: "Sources/Storage/WALTools/A.swift", code: "let a = 1", expected: "no target"),
         Violation(
             path: "Sources/Member/Apply/A.swift", code: "let now = ContinuousClock.now", expected: "which is pure"),
         Violation(path: "Sources/Member/Apply/A.swift", code: "// no ContinuousClock here", expected: nil),
@@ -123,14 +138,67 @@ import Testing
             expected: nil),
     ]
 
-    @Test(arguments: violations) func ruleFinds(violation: Violation) {
+    @Test(arguments: violations) func ruleFinds(violation: Violation) async throws {
+        let rules = LayerRules(graph: try await Self.graph.value)
         let file = SourceText(path: violation.path, violation.code)
-        let messages = (LayerRules.findings(file) + CodeRules.findings(file)).map(\.message)
+        let messages = (rules.importFindings(file) + CodeRules.findings(file)).map(\.message)
         if let expected = violation.expected {
             #expect(messages.contains { $0.contains(expected) }, "found \(messages)")
         } else {
             #expect(messages.isEmpty)
         }
+    }
+
+    /// A dependency that a control adds to the real graph, and the finding that it must cause.
+    struct ForbiddenDependency: Sendable, CustomTestStringConvertible {
+        var target: String
+        var dependency: String
+        var package: String?
+        /// The finding's message contains this text.
+        var expected: String
+        var testDescription: String { "\(target) on \(dependency)" }
+
+        init(_ target: String, on dependency: String, of package: String? = nil, _ expected: String) {
+            self.target = target
+            self.dependency = dependency
+            self.package = package
+            self.expected = expected
+        }
+    }
+
+    static let forbiddenDependencies: [ForbiddenDependency] = [
+        ForbiddenDependency("MartletWAL", on: "MartletBolt", "does not stand above it"),
+        ForbiddenDependency("MartletApply", on: "MartletWAL", "MartletApply is pure"),
+        ForbiddenDependency("MartletApply", on: "Logging", of: "swift-log", "MartletApply is pure"),
+        ForbiddenDependency("RaftCore", on: "Platform", "RaftCore may not link Platform"),
+        ForbiddenDependency("Base", on: "Logging", of: "swift-log", "RaftCore may not link Logging"),
+        ForbiddenDependency("Simulation", on: "RaftCore", "Simulation may not link RaftCore"),
+        ForbiddenDependency("Checkers", on: "MartletMVCC", "Checkers may not link MartletMVCC"),
+        ForbiddenDependency("MartletBolt", on: "Crypto", of: "swift-crypto", "MartletMVCC may not link Crypto"),
+        ForbiddenDependency("MartletWAL", on: "MartletPOSIX", "MartletMemberRuntime may not link MartletPOSIX"),
+        ForbiddenDependency("MartletWAL", on: "NIOCore", of: "swift-nio", "MartletMemberRuntime may not link NIOCore"),
+        ForbiddenDependency("MartletOTLP", on: "GRPCCore", of: "grpc-swift-2", "MartletServer may not link GRPCCore"),
+        ForbiddenDependency("martlet", on: "MartletServer", "martlet may not link ServiceLifecycle"),
+        ForbiddenDependency("martlet", on: "MartletOperations", "martlet may not link MartletOperations"),
+        ForbiddenDependency("MartletTLSCore", on: "MartletPlatformLinux", "MartletClient may not link CMartletCrypt"),
+        ForbiddenDependency("martletutl", on: "PlatformSim", "martletutl may not link PlatformSim"),
+        ForbiddenDependency("martletctl", on: "TestSupport", "martletctl may not link TestSupport"),
+    ]
+
+    @Test(arguments: forbiddenDependencies) func graphRuleFinds(added: ForbiddenDependency) async throws {
+        var graph = try await Self.graph.value
+        let index = try #require(graph.targets.firstIndex { $0.name == added.target })
+        let dependency = PackageGraph.Dependency(name: added.dependency, package: added.package)
+        graph.targets[index].dependencies.append(dependency)
+        let messages = LayerRules(graph: graph).graphFindings().map(\.message)
+        #expect(messages.contains { $0.contains(added.expected) }, "found \(messages)")
+    }
+
+    @Test func ruleAboutAMissingTargetIsFound() async throws {
+        var graph = try await Self.graph.value
+        graph.targets.removeAll { $0.name == "martletutl" }
+        let messages = LayerRules(graph: graph).graphFindings().map(\.message)
+        #expect(messages == ["the layer rules name a missing martletutl"])
     }
 
     @Test func oneUnsafeFileForEachModule() {

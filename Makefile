@@ -253,10 +253,6 @@ chart: image nodes seaweedfs $(HELM3) ## The Helm chart on real nodes; PARTS=NAM
 	@command -v age-keygen >/dev/null || .ci/deps age
 	Tests/Systems/chart $(IMAGE) $(PARTS)
 
-.PHONY: bitnami
-bitnami: $(HELM) $(HELM3) ## Render the deprecated values for Bitnami's chart; BITNAMI_CHART=FOLDER for the real chart (needs micromamba)
-	for helm in $^; do Tests/Systems/bitnami $$helm $(BITNAMI_CHART); done
-
 # The first check spares the build when the release would be refused. make asks for the commit before it runs a line.
 .PHONY: release
 release: ## The package, archive, image and chart, with checksums and licenses, in .build/releases; see CONTRIBUTING.md

@@ -43,17 +43,12 @@ struct PodRelease {
     /// if there is no record of such a cluster.
     var objectionToBootstrap: String? {
         let records: [String] = ["MARTLET_RESTORED_RECORD", "MARTLET_SERVED_RECORD"].compactMap { variables[$0] }
-        if !records.isEmpty {
-            let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(SafeText.shellWord($0))" } ?? "")
-            let past: String = variables["MARTLET_RESTORED_RECORD"] == nil ? "a cluster" : "a restored cluster"
-            return "this release has run \(past). Return to that one, or restore. To begin without data, run "
-                + "`\(kubectl) delete configmap \(records.map(SafeText.shellWord).joined(separator: " ")) && "
-                + "\(kubectl) delete pod \(SafeText.shellWord(pod.name))`"
-        }
-        return variables["MARTLET_UNRENAMED_RECORD"].map { _ in
-            "this release has run a cluster under its own name. Return to that one, without nameOverride and "
-                + "fullnameOverride. To begin without data, delete the ConfigMap RELEASE-shrink and this pod"
-        }
+        guard !records.isEmpty else { return nil }
+        let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(SafeText.shellWord($0))" } ?? "")
+        let past: String = variables["MARTLET_RESTORED_RECORD"] == nil ? "a cluster" : "a restored cluster"
+        return "this release has run \(past). Return to that one, or restore. To begin without data, run "
+            + "`\(kubectl) delete configmap \(records.map(SafeText.shellWord).joined(separator: " ")) && "
+            + "\(kubectl) delete pod \(SafeText.shellWord(pod.name))`"
     }
 
     /// Waits until the pod's member has a leader. Then records in a ConfigMap that a cluster has run under this Helm

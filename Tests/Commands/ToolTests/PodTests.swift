@@ -162,19 +162,6 @@ import Testing
         }
     }
 
-    @Test func theHookOfAnOlderChartRefusesARollbackToAnotherCluster() async throws {
-        let result: Subprocess.Result = try await Subprocess.run(
-            "/usr/bin/env",
-            [
-                "MARTLET_STATEFUL_SET=db-r1", tool("martletctl"), "kubernetes", "shrink", "--pod=db-0", "--replicas=3",
-                "--domain=.invalid",
-            ])
-        #expect(result.status == 1 && result.errorText.contains("--no-hooks"))
-        // Alone, that flag would start the other cluster beside this one.
-        let before: String = result.errorText.components(separatedBy: "--no-hooks")[0]
-        #expect(before.contains("`kubectl delete statefulset --cascade=foreground db-r1`"))
-    }
-
     @Test(arguments: [("before-upgrade", ""), ("before-upgrade", "db-r1"), ("rollback", "db-r1"), ("rollback", "db")])
     func theHookNeedsNoQuorumToRemoveNobody(occasion: String, running: String) async throws {
         try await Subprocess.run(
@@ -212,7 +199,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["MARTLET_SERVED_RECORD", "MARTLET_RESTORED_RECORD", "MARTLET_UNRENAMED_RECORD"])
+    @Test(arguments: ["MARTLET_SERVED_RECORD", "MARTLET_RESTORED_RECORD"])
     func aReleaseThatHadDataFoundsNothing(variable: String) async throws {
         try await withDirectory { directory in
             let pod = try await podThatWaits(

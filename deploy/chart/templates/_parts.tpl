@@ -29,11 +29,6 @@
 {{- if hasPrefix "v3." .Capabilities.HelmVersion.Version }}true{{ end }}
 {{- end }}
 
-{{/* Not empty for the tag of an earlier release whose members do not stop, and whose hook always needs a quorum. */}}
-{{- define "martlet.hasOldImage" -}}
-{{- if has (toString .Values.image.tag) (list "0.1.0" "0.2.0") }}true{{ end }}
-{{- end }}
-
 {{/* Not empty if the chart is only rendered, so that `lookup` finds nothing, not even an empty list. */}}
 {{- define "martlet.isBlind" -}}
 {{- if not (lookup "v1" "ConfigMap" .Release.Namespace "") }}true{{ end }}
@@ -126,7 +121,7 @@ Where Argo CD tracks by label, it takes a claim for an object of its own as soon
 prunes it. The claims' template cannot say otherwise, because it cannot be changed in an existing StatefulSet.
 */}}
 {{- define "martlet.setAnnotations" -}}
-{{- if or .Values.pruneStatefulSets (include "martlet.hasOldImage" .) }}{}{{ else -}}
+{{- if .Values.pruneStatefulSets }}{}{{ else -}}
 {argocd.argoproj.io/sync-options: Prune=false, argocd.argoproj.io/compare-options: IgnoreExtraneous}
 {{- end }}
 {{- end }}

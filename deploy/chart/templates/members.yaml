@@ -170,11 +170,6 @@ spec:
             - {name: MARTLET_SERVED_RECORD_NAME, value: {{ print $name "-served" | quote }}}
             - {name: MARTLET_ACCOUNT_DIR, value: /etc/martlet/account}
             {{- end }}
-            {{- if ne $name .Release.Name }}
-            # Chart 0.2.0 ignored the overrides of the name.
-            {{- include "martlet.optional" (list "MARTLET_UNRENAMED_RECORD" (print .Release.Name "-shrink") "replicas")
-                | nindent 12 }}
-            {{- end }}
             - {name: MARTLET_RELEASE_DIR, value: /etc/martlet/release}
             {{- /* A server refuses a flag that it lacks, but not such a variable. It refuses to get both, too. */}}
             {{- if not (regexMatch `"--?quota-policy[="]` (toJson .Values.flags)) }}

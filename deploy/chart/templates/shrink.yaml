@@ -6,8 +6,7 @@
 {{- $isLarger := gt (max (include "martlet.before" . | fromJson | dig "replicas" 0 | int) $pods) $replicas }}
 {{- /* The jobs may run at any time. Helm only spares those for which it sees neither more pods nor their volumes. */}}
 {{- $isUnknown := or (include "martlet.isBlind" .) (include "martlet.hasClaim" (list . $replicas)) }}
-{{- $mayHaveMore := or $isLarger (eq .Values.shrinkHook "always")
-    (and $isUnknown (not (include "martlet.hasOldImage" .))) }}
+{{- $mayHaveMore := or $isLarger (eq .Values.shrinkHook "always") $isUnknown }}
 {{- $jobs := list (list "rollback" "rollback" "pre-rollback,post-rollback") }}
 {{- if ne .Values.shrinkHook "never" }}
 {{- if and $mayHaveMore (not (include "martlet.isSwitch" .)) }}

@@ -146,7 +146,7 @@ extension KubernetesCommands {
                 } else if try await !session.isRemoved(stored, from: pod) {
                     return (stored.member, try volume.bootstrapToken().map(pod.bootstrapFlags) ?? [])
                 }
-                try await awaitEndOfShrink(pod)
+                try requireKept(pod)
                 try volume.setAside(stored)
             }
             guard pod.ordinal < pod.replicas else {
@@ -157,15 +157,11 @@ extension KubernetesCommands {
 
         /// Keeps a removed member from rejoining while the cluster is being scaled down. Members are removed before
         /// their pods are deleted. If a pod joined again in between, its deletion could cost the quorum.
-        private func awaitEndOfShrink(_ pod: StatefulSetPod) async throws {
+        private func requireKept(_ pod: StatefulSetPod) throws {
             let kept: Int? = ProcessInfo.processInfo.environment["MARTLET_KEPT_REPLICAS"].flatMap { Int($0) }
             guard pod.ordinal < kept ?? pod.replicas else {
                 throw CommandFailure(.failed, "this pod's member was removed for a smaller cluster")
             }
-            // Wait anyway, in case this pod is about to be deleted. A rollback to version 0.1.0 of the Helm chart
-            // scales down without setting MARTLET_KEPT_REPLICAS.
-            Terminal.note("This pod's member was removed. Unless the pod is deleted, it joins anew in 30 s.")
-            try await Task.sleep(for: .seconds(30))
         }
 
         private func enter(_ pod: StatefulSetPod, _ volume: PodVolume, _ session: Session) async throws -> Start {

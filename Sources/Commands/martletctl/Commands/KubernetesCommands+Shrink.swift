@@ -35,7 +35,6 @@ extension KubernetesCommands {
             let variables: [String: String] = ProcessInfo.processInfo.environment
             let running: String? = variables["MARTLET_STATEFUL_SET"]
             guard let occasion = variables["MARTLET_SHRINK_OCCASION"].flatMap(Occasion.init) else {
-                if let running, !PodRelease(of: pod).isOwn(running) { throw Self.refusal(toReplace: running) }
                 guard let client = try session.client(of: pod, Array(0..<pod.replicas)) else { return }
                 return try await untilSignal { try await Self.removeSurplus(of: pod, client) }
             }
@@ -95,20 +94,6 @@ extension KubernetesCommands {
                 }
                 return ()
             }
-        }
-
-        /// Returns the error that stops a Helm rollback from replacing the running cluster. After this error, Helm
-        /// deletes no running StatefulSet. Rollbacks to chart 0.2.0 need it: that chart's pods do not stop when they
-        /// are replaced, and do not know that the release has had data.
-        private static func refusal(toReplace set: String) -> CommandFailure {
-            CommandFailure(
-                .failed,
-                """
-                this rollback would replace the cluster \(set) by another. If you mean that, and the other's claims \
-                still exist, first stop this one, or both will take writes. Its claims stay. In the release's \
-                namespace, run `kubectl delete statefulset --cascade=foreground \(set)`, and the same for \
-                \(set)-backup if it exists. Only then roll back with --no-hooks
-                """)
         }
     }
 }

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -178,27 +177,6 @@ class Release:
         self.run(f"kubectl delete --wait=false pvc {' '.join('data-' + name for name in names)}")
         self.run(f"kubectl delete pod --grace-period=1 {' '.join(names)}")
 
-    @contextmanager
-    def one_cluster_at_a_time(self) -> Iterator[None]:
-        """Follows every change of the pods, and fails if those of two StatefulSets are ready together."""
-        fields = '{.type} {.object.metadata.name} {.object.status.conditions[?(@.type=="Ready")].status}{"\\n"}'
-        watch = self.start(f"kubectl get pods -l '{MEMBERS}' --watch --output-watch-events -o 'jsonpath={fields}'")
-        try:
-            wait_for("the watch of the pods", watch.output)
-            yield
-            time.sleep(1)
-            ready: set[str] = set()
-            seen: set[str] = set()
-            for line in watch.output().splitlines():
-                kind, name, *status = line.split()
-                ready = ready | {name} if status == ["True"] and kind != "DELETED" else ready - {name}
-                seen.add(name.rpartition("-")[0])
-                if len({pod.rpartition("-")[0] for pod in ready}) > 1:
-                    raise Failure(f"failed: pods of two clusters are ready together: {sorted(ready)}")
-            check(watch.is_running() and len(seen) > 1, f"pods of {sorted(seen)} were never ready together")
-        finally:
-            watch.stop()
-
     def remove(self) -> None:
         self.run(f"kubectl delete namespace {self.namespace} --wait=false")
 
@@ -227,7 +205,9 @@ def object_store(node: Node) -> Iterator[None]:
         store.stop()
 
 
-def render(values: str, release: str = "db", typed: str = "") -> subprocess.CompletedProcess[str]:
-    command = [str(ROOT / ".build/peers/helm/bin/helm"), "template", release, str(ROOT / "deploy/chart")]
+def render(
+    values: str, release: str = "db", typed: str = "", chart: Path = ROOT / "deploy/chart"
+) -> subprocess.CompletedProcess[str]:
+    command = [str(ROOT / ".build/peers/helm/bin/helm"), "template", release, str(chart)]
     command += ["--set-json", typed] if typed else []
     return subprocess.run([*command, "--set", f"image.repository=m,{values}"], capture_output=True, text=True)

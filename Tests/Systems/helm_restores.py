@@ -1,4 +1,4 @@
-"""The parts of Tests/Systems/chart that restore: into a new release, and by the deprecated `restores`."""
+"""The parts of Tests/Systems/chart that restore into a new release, and the checks of a release with `restores`."""
 
 import json
 import re
@@ -230,31 +230,19 @@ def bucket(release: Release) -> None:
     release.refuses(commands[1].text, "already has a backup")
 
 
-def deprecated(release: Release) -> None:
-    """`restores` works as in chart 0.3.0, and the page's command leaves no revision to go back to."""
-    release.install("replicas=1,minReadySeconds=0,backup.enabled=true")
-    release.expect_whole("founded", 1)
-    release.backed_up("last")
-    with release.one_cluster_at_a_time():
-        notes = release.run(f"{UPGRADE} --wait --timeout 9m --set restores.1.claim=backup-db-backup-0")
-    check("`restores` is deprecated" in notes, "Helm prints a warning")
-    release.set = "db-r1"
-    ids = release.expect_whole("restored within the release", 1)
-    release.ctl("put later kept")
+def keeps_its_number(release: Release) -> None:
+    """Checks that a release with `restores.1` refuses another number, and that the page leaves it one revision."""
     release.refuses(f"helm upgrade db deploy/chart --set image.repository={REPOSITORY}", "keep restores.1")
-    release.refuses(f"{UPGRADE} --set restores.1.time={EXAMPLE_TIME}", "the number 2")
+    release.refuses(f"{UPGRADE} --set restores.2.claim=backup-db-r1-backup-0", "keep restores.1")
 
     def revisions() -> list[int]:
         return [row["revision"] for row in json.loads(release.run("helm history db -o json"))]
 
+    before = revisions()
     (forget,) = PAGE.commands("Restores within a release")
     release.run("helm get values db --revision 1 --output yaml >db.yaml")
     release.refuses(forget.text, "keep restores.1")
-    check(revisions() == [1, 2], "values from before the restore delete no revision")
+    check(revisions() == before, "values from before the restore delete no revision")
     release.run("helm get values db --output yaml >db.yaml")
     release.printed([forget])
-    check(revisions() == [3], "one revision is left")
-    release.refuses("helm rollback db", "has no 2 version")
-    release.refuses(f"{UPGRADE} --set image.tag=typo --atomic --timeout 60s", "has been rolled back")
-    check(release.expect_whole("after --atomic", 1) == ids, "the restored cluster serves")
-    check(release.ctl("get later --print-value-only") == "kept", "the later write stays")
+    check(revisions() == [before[-1] + 1], "one revision is left")

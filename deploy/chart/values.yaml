@@ -111,14 +111,9 @@ backup:
 #   flags                    further flags of the restore, such as --lease-ttl=5m
 restore: {}
 
-# Deprecated: a rollback changes which data serve. Restores within the release, by number, with the settings of
-# `restore`, as in restores.1.claim. A higher number starts the StatefulSet RELEASE-rNUMBER on new volumes, and doubles
-# the bump, at first 1000000000. Other members stop within 90 s, at the kubelet's default syncFrequency; their PVCs
-# stay. Keep the last entry. Under Argo CD give it `done: true` afterwards, which runs no job, and delete the replaced
-# StatefulSets.
+# Only for a release whose volumes are named data-NAME-rNUMBER-*: the highest key is that NUMBER, as in
+# restores.1.done=true, and cannot be changed. It restores nothing, and the entries' settings have no effect.
 restores: {}
-# Deprecated. Lets a Helm command go back from the restore with this number to an earlier cluster.
-leaveRestore: 0
 
 # Lets Argo CD prune StatefulSets. If it tracks by the label app.kubernetes.io/instance, it then prunes their claims.
 pruneStatefulSets: false

@@ -1,12 +1,6 @@
 {{/* Refuses the settings of a restore that would bring back something else than was asked for. */}}
 {{- define "martlet.checkRestore" -}}
-{{- if not (kindIs "map" .) }}{{ fail "a restore has settings, as in restores.1.claim" }}{{ end }}
-{{- $known := list "claim" "bucket" "snapshot" "time" "revision" "history"
-    "identitySecret" "bumpRevision" "flags" "done" }}
 {{- range $key, $value := . }}
-{{- if not (has $key $known) }}
-{{- fail (printf "a restore has no setting %s, but: %s" $key (join ", " $known)) }}
-{{- end }}
 {{- if has (toJson $value) (list `""` "null") }}{{ fail (printf "the restore's %s is empty" $key) }}{{ end }}
 {{- if and (has $key (list "revision" "bumpRevision"))
     (not (regexMatch `^"?(0|[1-9][0-9]{0,17})"?$` (toJson $value))) }}
@@ -14,7 +8,7 @@
 {{- end }}
 {{- end }}
 {{- $sources := compact (list .claim .bucket (eq (toString .snapshot) "-")) }}
-{{- if and (not .done) (ne (len $sources) 1) }}{{ fail "a restore needs one of claim, bucket and snapshot=-" }}{{ end }}
+{{- if ne (len $sources) 1 }}{{ fail "a restore needs one of claim, bucket and snapshot=-" }}{{ end }}
 {{- if and .bucket (not (hasPrefix "s3://" .bucket)) }}{{ fail "a bucket is s3://BUCKET/PREFIX" }}{{ end }}
 {{- if and .snapshot (pick . "bucket" "time" "revision" "history") }}
 {{- fail "a restore from a snapshot has no bucket, time, revision or history" }}
@@ -32,11 +26,11 @@
 {{- end }}
 
 {{/*
-The first member's claim, and the job that fills it. It takes a dict: the root, the restore's settings, the claim to
-mount as its source, the revision bump, the cluster token, whether it uses a bucket, and further variables as YAML.
+The first member's claim, and the job that fills it. It takes a dict: the root, the restore's settings, the revision
+bump, whether it uses a bucket, and further variables as YAML.
 */}}
 {{- define "martlet.restoreJob" }}
-{{- $restore := .restore }}{{ $source := .source }}{{ $bump := .bump }}{{ $token := .token }}
+{{- $restore := .restore }}{{ $source := .restore.claim }}{{ $bump := .bump }}
 {{- $usesBucket := .usesBucket }}{{ $variables := .variables }}
 {{- with .root }}
 {{- $set := include "martlet.set" . }}
@@ -149,7 +143,7 @@ spec:
             - --name={{ $set }}-0
             - --initial-cluster={{ $set }}-0={{ $peer }}
             - --initial-advertise-peer-urls={{ $peer }}
-            - --initial-cluster-token={{ $token }}
+            - --initial-cluster-token=$(UID)
             - --bump-revision={{ $bump }}
             {{- if $bump }}
             - --mark-compacted

@@ -21,7 +21,7 @@
 {{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $set }}
 {{- if and (lt (int (dig "status" "readyReplicas" 0 $running)) (int (dig "spec" "replicas" 0 $running)))
-    (not .Values.allowUnready) (not (include "martlet.isSwitch" .)) }}
+    (not .Values.allowUnready) }}
 {{- fail "a member is not ready, and an upgrade could take the quorum; mend it first, or set allowUnready" }}
 {{- end }}
 {{- if and (gt (int .Values.replicas) 1) (regexMatch `"--?force-new-cluster("|=[1tT])` (toJson .Values.flags)) }}
@@ -72,10 +72,9 @@ data:
   joinOnly: {{ or (ne $generation "0") (not (empty .Values.restore)) .Values.joinOnly | quote }}
   fixed: {{ toJson $fixed | quote }}
   slot: {{ include "martlet.slot" . | quote }}
-  # The members of any other StatefulSet stop when they read this.
+  # The hooks learn from this that the release is installed.
   statefulSet: {{ quote $set }}
   generation: {{ quote $generation }}
-  restores: {{ .Values.restores | default dict | toJson | quote }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -1,12 +1,12 @@
 {{- /*
 What must outlive a rollback and `helm uninstall`, as the claims do. These are hooks, which neither deletes. They come
 after the jobs, so a step that a job has stopped leaves no record.
-- NAME-last has the cluster that the release has named last.
-- NAME-restored has the last restore. With it no pod founds an empty cluster, and no job makes that restore again.
+- NAME-last shows that a release has had this name, and has the generation of its volumes.
+- NAME-restored has the restore's source. With it no pod founds an empty cluster, and no job makes that restore again.
 */}}
 {{- $generation := include "martlet.generation" . }}
 {{- $records := dict "last" "pre-install,pre-upgrade,pre-rollback" }}
-{{- if or (ne $generation "0") (and .Values.restore (not (include "martlet.before" . | fromJson))) }}
+{{- if and .Values.restore (not (include "martlet.before" . | fromJson)) }}
 {{- $_ := set $records "restored" "pre-install,pre-upgrade" }}
 {{- end }}
 {{- range $record, $events := $records }}

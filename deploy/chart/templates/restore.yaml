@@ -49,7 +49,7 @@ and without it, so no later change of the values can change which data serve.
     (lookup "v1" "ConfigMap" $namespace (print $name "-last")) }}
 {{- fail "a cluster has run under this release's name: install a release with another name" }}
 {{- end }}
-{{- include "martlet.restoreJob" (dict "root" . "restore" $restore "source" $restore.claim "token" "$(UID)"
+{{- include "martlet.restoreJob" (dict "root" . "restore" $restore
     "bump" (dig "bumpRevision" 1000000000 $restore | int64) "usesBucket" (or $restore.bucket $location)
     "variables" (include "martlet.restoreVariables" .)) }}
 {{- end }}

@@ -9,7 +9,7 @@
 {{- $mayHaveMore := or $isLarger (eq .Values.shrinkHook "always") $isUnknown }}
 {{- $jobs := list (list "rollback" "rollback" "pre-rollback,post-rollback") }}
 {{- if ne .Values.shrinkHook "never" }}
-{{- if and $mayHaveMore (not (include "martlet.isSwitch" .)) }}
+{{- if $mayHaveMore }}
 {{- $jobs = append $jobs (list "shrink" "before-upgrade" "pre-upgrade") }}
 {{- end }}
 {{- /* Afterwards it finds pods that joined meanwhile, and the members of a larger cluster whose volumes these are. */}}

@@ -62,7 +62,7 @@ struct InstallRestore {
                 "backup.location \(place) already has a backup, which may be newer than this restore's source. Give "
                     + "the new release an empty location. To restore that backup, name it in restore.bucket")
         }
-        try volume.fill(from: source, by: { try restore($0, bumpFlags) }, check: { _, _ in })
+        try volume.fill(from: source, by: { try restore($0, bumpFlags) })
         Terminal.note("The restored data are in \(volume.directory).")
     }
 }

@@ -19,7 +19,6 @@ internal import MartletCommandSupport
             guard let volume = RestoreVolume(command) else { return try command.run() }
             let variables = ProcessInfo.processInfo.environment
             if let job = InstallRestore(volume, variables) { return try job.run(restore(into:adding:)) }
-            if let job = try RestoreJob(volume, variables) { return try job.run { try restore(into: $0, adding: []) } }
             try command.run()
         } catch {
             Terminal.fail(error)

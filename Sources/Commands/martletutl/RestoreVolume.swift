@@ -5,7 +5,7 @@ internal import MartletOperations
 internal import MartletPlatformLinux
 internal import Platform
 
-/// The volume of a cluster's first pod, which the Helm chart's restore jobs fill. Data that have served clients are
+/// The volume of a cluster's first pod, which the Helm chart's restore job fills. Data that have served clients are
 /// never changed.
 struct RestoreVolume {
     /// The record that a restore job stores next to the restored data: the new cluster's ID, and the backup it came
@@ -16,7 +16,6 @@ struct RestoreVolume {
     }
 
     let options: RestoreOptions
-    let isFromBackup: Bool
     let directory: String
     private let disk: LinuxDisk = LinuxDisk()
 
@@ -26,7 +25,6 @@ struct RestoreVolume {
             let settings = try? options.settings(impliesMark: command is Backup.Restore)
         else { return nil }
         self.options = options
-        isFromBackup = command is Backup.Restore
         directory = settings.dataDirectory
     }
 
@@ -43,11 +41,8 @@ struct RestoreVolume {
         return stored.isNewClusterOfOne && stored.cluster == made.cluster
     }
 
-    /// Restores into a staging directory, and moves the result into place unless `check` throws.
-    func fill(
-        from entry: String, by restore: (_ staging: String) throws -> Void,
-        check: (StoredIdentity, _ staging: String) throws -> Void
-    ) throws {
+    /// Restores into a staging directory, and moves the result into place.
+    func fill(from entry: String, by restore: (_ staging: String) throws -> Void) throws {
         let staging: String = directory + ".new"
         if try disk.exists(staging) { try disk.removeTree(staging) }
         defer { try? disk.removeTree(staging) }
@@ -55,7 +50,6 @@ struct RestoreVolume {
         guard let made = try StoredIdentity(dataDirectory: staging, on: disk) else {
             throw CommandFailure(.arguments, "remove --wal-dir: the log must stay in --data-dir")
         }
-        try check(made, staging)
         try publish(staging, RestoreRecord(cluster: made.cluster, entry: entry))
     }
 
@@ -66,9 +60,7 @@ struct RestoreVolume {
         let data: Data = try Data(contentsOf: URL(filePath: recordPath))
         guard let record = try? JSONDecoder().decode(RestoreRecord.self, from: data) else {
             throw CommandFailure(
-                .failed,
-                "\(recordPath) is damaged. To use the data as they are, remove `restore` from the values, "
-                    + "or set `done` in the entry of `restores`")
+                .failed, "\(recordPath) is damaged. To use the data as they are, remove `restore` from the values")
         }
         return record
     }

@@ -20,7 +20,7 @@ import Testing
                     outputPath: directory + "/backup.log", errorPath: directory + "/backup.log")
                 defer { backup.signal(.kill) }
                 try await eventually {
-                    // After a return to a former cluster, the backup has two, and one must be named.
+                    // If the backup has several histories, one must be named.
                     let listing = try await ctl.run(["backup", "list", directory + "/backup"]).text
                     let history = listing.split(separator: "\n").last?.prefix { $0 != "," } ?? ""
                     return try await ctl.run(["backup", "get", directory + "/backup", "a", "--history=\(history)"]).text
@@ -33,25 +33,11 @@ import Testing
             return found.trimmingCharacters(in: .newlines)
         }
 
-        func job(
-            _ volume: String, _ target: [String] = [], bump: Int = 1_000_000_000, number: Int = 1, running: Int? = nil,
-            finished: Int? = nil, last: Int? = nil
-        ) async throws -> Subprocess.Result {
-            var variables = ["MARTLET_RESTORE_NUMBER": "\(number)", "MARTLET_RESTORE_ENTRY": "\(target)"]
-            variables["MARTLET_RUNNING_RESTORE"] = running.map(String.init)
-            variables["MARTLET_FINISHED_RESTORE"] = finished.map(String.init)
-            variables["MARTLET_LAST_RESTORE"] = last.map(String.init)
-            let flags = bump > 0 ? ["--bump-revision=\(bump)", "--mark-compacted"] : []
-            return try await Subprocess.run(
-                tool("martletutl"),
-                ["backup", "restore", "--data-dir=\(directory)/\(volume)", "--initial-cluster-token=\(number)"] + flags
-                    + target + [directory + "/backup"], environment: variables)
-        }
-
         /// The job of `restore`, into the volume `new`.
-        func install(_ variables: [String: String] = [:]) async throws -> Subprocess.Result {
-            try await Subprocess.run(
-                tool("martletutl"), ["backup", "restore", "--data-dir=\(directory)/new", directory + "/backup"],
+        func install(_ variables: [String: String] = [:], flags: [String] = []) async throws -> Subprocess.Result {
+            let words: [String] = ["backup", "restore", "--data-dir=\(directory)/new"]
+            return try await Subprocess.run(
+                tool("martletutl"), words + flags + [directory + "/backup"],
                 environment: variables.merging(["MARTLET_RESTORE_SOURCE": "claim=c"]) { own, _ in own })
         }
 
@@ -126,62 +112,17 @@ import Testing
         }
     }
 
-    @Test func dataThatHaveServedAreNeverChanged() async throws {
+    @Test func onlyAnAttemptThatNeverServedIsMadeAnew() async throws {
         try await withSite { site in
-            try await site.job("new", ["--revision=2"], running: 0).succeeded()
-            #expect(try await site.serve("new", putting: "December") == "March")
-            for running in [nil, 1, 2] {
-                try await site.job("new", ["--revision=2"], running: running, finished: 1).succeeded()
-            }
-            expectRefusal(try await site.job("new", running: 1), "cannot be changed")
-            expectRefusal(try await site.job("new", ["--revision=2"], running: 0), "has gone back")
-            expectRefusal(try await site.job("new", ["--revision=2"], last: 0), "has gone back")
-            try await site.job("new", ["--revision=2"], last: 1).succeeded()
-            // As the job of 0.2.0 has left them.
-            try FileManager.default.removeItem(atPath: site.directory + "/new/restore-receipt")
-            try await site.job("new", ["--revision=2"]).succeeded()
-            #expect(try await site.serve("new") == "December")
-        }
-    }
-
-    @Test(arguments: [1_000_000_000, 0]) func aKeptEntryBringsNoOldStateBack(bump: Int) async throws {
-        try await withSite { site in
-            let history = try #require(names(in: site.directory + "/backup").first { $0.hasPrefix("history-") })
-            let target = ["--revision=2", "--history=\(history)"]
-            try await site.job("new", target, bump: bump).succeeded()
-            try await site.serve("new", putting: "December")
-            expectRefusal(try await site.job("again", target, bump: bump), "went on after restore 1")
-            #expect(!site.has("again") && !site.has("again.new"))
-            // Both ways out that the refusal names.
-            try await site.job("newest", bump: 2 * bump, number: 2).succeeded()
-            #expect(try await site.serve("newest") == "December")
-            try await site.job("older", target, bump: 2 * bump, number: 2).succeeded()
-            #expect(try await site.serve("older") == "March")
-        }
-    }
-
-    @Test func aLostVolumeIsNotFilledAgain() async throws {
-        try await withSite { site in
-            try await site.job("new", running: 1, finished: 1).succeeded()
-            expectRefusal(try await site.job("new", finished: 1), "the number 2")
-            #expect(!site.has("new"))
-            try await site.job("new", number: 2, running: 1, finished: 1).succeeded()
-            #expect(site.has("new/member"))
-        }
-    }
-
-    @Test func anAttemptThatNeverServedIsMadeAnew() async throws {
-        try await withSite { site in
-            try await site.job("new", running: 0).succeeded()
+            try await site.install().succeeded()
             try await site.serve("first", putting: "April")
-            expectRefusal(try await site.job("new", ["--revision=99"], running: 0, finished: 1), "does not have")
-            #expect(site.has("new/member"))
-            try await site.job("new", running: 0, finished: 1).succeeded()
+            expectRefusal(try await site.install(flags: ["--revision=99"]), "does not have")
+            #expect(site.has("new/member") && !site.has("new.new"))
+            try await site.install().succeeded()
             #expect(try await site.serve("new", putting: "May") == "April")
             // A recovered member has had no leader either, and has the only copy of its data.
             try await Subprocess.run(tool("martletutl"), ["recover", site.directory + "/new", "--yes"]).succeeded()
-            try await site.serve("first", putting: "June")
-            try await site.job("new", finished: 1).succeeded()
+            expectRefusal(try await site.install(), "has run under")
             #expect(try await site.serve("new") == "May")
         }
     }

@@ -4,15 +4,9 @@ internal import MartletAdministration
 internal import MartletClient
 internal import MartletCommandSupport
 
-/// Gives a pod access to the state of its Helm release. The chart passes that state in environment variables, which the
-/// tools of older images ignore.
+/// Gives a pod access to the state of its Helm release. The chart passes that state in environment variables and in a
+/// mounted ConfigMap.
 struct PodRelease {
-    /// The StatefulSet that should serve clients according to the Helm release, and its number of replicas.
-    struct DesiredState: Equatable {
-        let set: String
-        let replicas: Int?
-    }
-
     private static let interval: Duration = .seconds(1)
 
     private let pod: StatefulSetPod
@@ -23,18 +17,16 @@ struct PodRelease {
     /// The directory in which the release's ConfigMap is mounted. The kubelet keeps its files up to date.
     private var directory: String? { variables["MARTLET_RELEASE_DIR"] }
 
-    var canReplaceCluster: Bool { directory != nil }
+    /// Whether the Helm release asks its members to record that they have served.
+    var recordsService: Bool { ServedRecord(variables) != nil }
 
-    /// The StatefulSet and number of replicas that the Helm release's ConfigMap asks for, or nil if it names no
-    /// StatefulSet. A nil value neither stops a running member nor starts a stopped one.
-    var desired: DesiredState? {
-        func word(_ key: String) -> String? {
-            guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/\(key)") else {
-                return nil
-            }
-            return String(decoding: data, as: UTF8.self).split(whereSeparator: \.isWhitespace).first.map(String.init)
+    /// The number of replicas that the Helm release's ConfigMap asks for, or nil if it cannot be read.
+    var replicas: Int? {
+        guard let directory, let data = FileManager.default.contents(atPath: "\(directory)/replicas") else {
+            return nil
         }
-        return word("statefulSet").map { DesiredState(set: $0, replicas: word("replicas").flatMap { Int($0) }) }
+        let text: String = String(decoding: data, as: UTF8.self)
+        return text.split(whereSeparator: \.isWhitespace).first.flatMap { Int(String($0)) }
     }
 
     func isOwn(_ set: String) -> Bool { pod.name == "\(set)-\(pod.ordinal)" }
@@ -52,17 +44,18 @@ struct PodRelease {
     }
 
     /// Waits until the pod's member has a leader. Then records in a ConfigMap that a cluster has run under this Helm
-    /// release's name. Failures are retried without limit.
+    /// release's name. Failures are retried as long as the server runs.
     /// - Parameter settings: the client settings for fetching the member's metrics.
-    func recordService(_ settings: EtcdClient.Configuration) async throws {
+    /// - Parameter parent: the process ID of the server, which has started this process.
+    func recordService(_ settings: EtcdClient.Configuration, parent: pid_t) async throws {
         guard let record = ServedRecord(variables) else { return }
-        while true {
+        while getppid() == parent {
             let probe: PodProbe = await .one(at: ["http://127.0.0.1:2381"], settings)
             if case .serving = QuorumEvidence([probe]) { break }
             try await Task.sleep(for: Self.interval)
         }
         var pause: Duration = Self.interval
-        while true {
+        while getppid() == parent {
             do { return try await record.write() } catch {
                 Terminal.note("warning: cannot record that this release has served; trying again: \(error)")
             }
@@ -83,25 +76,10 @@ struct PodRelease {
                 + "pod is in another. Install the chart for this namespace, with a backup.location of its own")
     }
 
-    func awaitChange(from known: DesiredState?) async throws -> DesiredState {
+    /// Waits until the Helm release asks for a number of replicas other than `known`, and returns that number.
+    func awaitResize(from known: Int?) async throws -> Int {
         while true {
-            if let desired, desired != known { return desired }
-            try await Task.sleep(for: Self.interval)
-        }
-    }
-
-    /// Runs as long as the parent process, which is the server. While the Helm release selects a StatefulSet other than
-    /// this pod's, it sends the server `SIGTERM`.
-    func stopWhenReplaced(parent: pid_t) async throws {
-        var hasSaid: Bool = false
-        while getppid() == parent {
-            if let desired, !isOwn(desired.set) {
-                if !hasSaid { Terminal.note("The release runs \(desired.set) now. Stopping this member.") }
-                hasSaid = true
-                // The signal is sent repeatedly, because a container's first process ignores it until it has installed
-                // a handler.
-                kill(parent, SIGTERM)
-            }
+            if let replicas, replicas != known { return replicas }
             try await Task.sleep(for: Self.interval)
         }
     }

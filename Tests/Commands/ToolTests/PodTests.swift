@@ -147,17 +147,13 @@ import Testing
             try await Subprocess.run(
                 tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data]
             ).succeeded()
-            try write("db", "statefulSet")
             try write("3", "replicas")
             let pod: ChildProcess = try ChildProcess(
                 tool("martletctl"), arguments(data, replicas: 3), environment: ["MARTLET_RELEASE_DIR": directory],
                 outputPath: directory + "/output", errorPath: directory + "/log")
             defer { pod.signal(.kill) }
             try await eventually { try hasSaid("Waiting to start a restored cluster") }
-            try write("db-r1", "statefulSet")
-            try await eventually { try hasSaid("The release runs db-r1.") }
             try write("1", "replicas")
-            try write("db", "statefulSet")
             try await eventually { try !contents(directory + "/output").isEmpty }
         }
     }
@@ -170,33 +166,6 @@ import Testing
                 "MARTLET_SHRINK_OCCASION": occasion, "MARTLET_STATEFUL_SET": running, "MARTLET_RUNNING_REPLICAS": "1",
             ]
         ).succeeded()
-    }
-
-    @Test func aPodServesOnlyWhileNoOtherClusterIsNamed() async throws {
-        try await withDirectory { directory in
-            let word: String = directory + "/statefulSet"
-            func name(_ set: String) throws { try set.write(toFile: word, atomically: true, encoding: .utf8) }
-            func said(_ file: String) throws -> String { try String(contentsOfFile: directory + file, encoding: .utf8) }
-            try name("db-r1")
-            let server: [String] = ["/bin/sh", "-c", "echo serving; exec sleep 600"]
-            let pod: ChildProcess = try ChildProcess(
-                tool("martletctl"), arguments(directory + "/data", replicas: 1).dropLast() + server,
-                environment: ["MARTLET_RELEASE_DIR": directory], outputPath: directory + "/output",
-                errorPath: directory + "/log")
-            defer { pod.signal(.kill) }
-            try await eventually { try said("/log").contains("The release runs db-r1.") }
-            // Silence starts nobody, and stops nobody.
-            try FileManager.default.removeItem(atPath: word)
-            #expect(await pod.waitForEnd(timeout: .seconds(1.5)) == nil)
-            #expect(try said("/output").isEmpty)
-            try name("db")
-            try await eventually { try said("/output") == "serving\n" }
-            try name("")
-            #expect(await pod.waitForEnd(timeout: .seconds(1.5)) == nil)
-            try name("db-r2")
-            #expect(await pod.waitForEnd(timeout: patience) != nil)
-            #expect(try said("/log").contains("The release runs db-r2 now."))
-        }
     }
 
     @Test(arguments: ["MARTLET_SERVED_RECORD", "MARTLET_RESTORED_RECORD"])

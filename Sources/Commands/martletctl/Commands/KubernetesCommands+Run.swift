@@ -13,10 +13,10 @@ extension KubernetesCommands {
         private typealias Start = (id: UInt64?, flags: [String])
 
         /// The reason why a pod stops waiting to start its server. Either the server can start, or the Helm release now
-        /// asks for another StatefulSet or number of replicas.
+        /// asks for another number of replicas.
         private enum Turn {
             case start(Start)
-            case changed(PodRelease.DesiredState)
+            case resized(Int)
         }
 
         static let configuration: CommandConfiguration = .init(
@@ -24,8 +24,7 @@ extension KubernetesCommands {
             "Founds or joins the cluster if there are no data; becomes the server.",
             """
             It gives the server its name, data directory, advertised URLs and initial cluster. A pod joins as a \
-            learner, and a process beside the server promotes it. That process also stops the server when the Helm \
-            release names another cluster.
+            learner, and a process beside the server promotes it.
             """)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
@@ -34,8 +33,7 @@ extension KubernetesCommands {
         @Option(help: "The member's data directory.") var dataDir: String
         @Flag(help: "Never founds a cluster, even if no pod has data.") var joinOnly: Bool = false
         /// A hidden option that makes this process a helper of the server with the given process ID. The helper
-        /// promotes the member from learner to voter, and stops the server when the Helm release switches to another
-        /// cluster.
+        /// promotes the member from learner to voter, and records that the Helm release has served.
         @Option(help: .private) var beside: String?
         /// The ID of the learner to promote when this process runs with `--beside`, as a helper of the server.
         @Option(help: .private) var promote: String?
@@ -62,7 +60,7 @@ extension KubernetesCommands {
             let start: Start
             switch try await untilSignal({ try await awaitTurn(pod, release, session) }) {
             case .start(let found): start = found
-            case .changed(let desired): try beginAgain(for: desired)
+            case .resized(let replicas): try beginAgain(replicas: replicas)
             }
             PodVolume(directory: dataDir).recordOwner(pod)
             let promotion: [String] =
@@ -70,34 +68,28 @@ extension KubernetesCommands {
             let companion: [String] = ["/proc/self/exe", "--beside=\(getpid())"] + promotion
             try replaceProcess(
                 by: operands.map(\.bytes) + (flags + start.flags).map { Array($0.utf8) },
-                leaving: promotion.isEmpty && !release.canReplaceCluster
+                leaving: promotion.isEmpty && !release.recordsService
                     ? nil : companion.map { Array($0.utf8) } + Terminal.words)
         }
 
-        /// Waits until the server can start, or until the Helm release asks for another StatefulSet or number of
-        /// replicas. The wait can be long. The release may currently select a different StatefulSet, or this pod may be
-        /// waiting for other pods that were removed by scaling down.
+        /// Waits until the server can start, or until the Helm release asks for another number of replicas. The wait
+        /// can be long, because this pod may be waiting for other pods that were removed by scaling down.
         private func awaitTurn(_ pod: StatefulSetPod, _ release: PodRelease, _ session: Session) async throws -> Turn {
-            let desired: PodRelease.DesiredState? = release.desired
-            if let desired, !release.isOwn(desired.set) {
-                Terminal.note(
-                    "The release runs \(desired.set). This pod serves nothing until it is named; its data stay.")
-                return .changed(try await release.awaitChange(from: desired))
-            }
+            let replicas: Int? = release.replicas
             return try await withThrowingTaskGroup(of: Turn.self) { group in
                 group.addTask { .start(try await awaitStart(pod, session)) }
-                group.addTask { .changed(try await release.awaitChange(from: desired)) }
+                group.addTask { .resized(try await release.awaitResize(from: replicas)) }
                 defer { group.cancelAll() }
                 guard let first = try await group.next() else { throw CancellationError() }
                 return first
             }
         }
 
-        /// Restarts this command after the Helm release has changed its StatefulSet or number of replicas. It replaces
-        /// the process instead of exiting, because the kubelet delays the restart of a container by up to five minutes.
-        private func beginAgain(for desired: PodRelease.DesiredState) throws -> Never {
+        /// Restarts this command after the Helm release has changed its number of replicas. It replaces the process
+        /// instead of exiting, because the kubelet delays the restart of a container by up to five minutes.
+        private func beginAgain(replicas: Int) throws -> Never {
             var words: [[UInt8]] = Terminal.words
-            if let replicas = desired.replicas, let end = words.firstIndex(of: Array("--".utf8)) {
+            if let end = words.firstIndex(of: Array("--".utf8)) {
                 // The inserted flag overrides the original one, because the last occurrence of a flag wins.
                 words.insert(Array("--replicas=\(replicas)".utf8), at: end)
             }
@@ -110,7 +102,7 @@ extension KubernetesCommands {
             guard let parent = pid_t(server), parent > 0 else {
                 throw CommandFailure(.arguments, "--beside takes a process ID")
             }
-            // A failed promotion must not end this process, which may still have to stop the server.
+            // A failed promotion must not end this process, which may still have to write the release's record.
             let promotion: Task<Void, Never> = Task {
                 guard let promote else { return }
                 do { try await awaitVote(hexadecimal(promote, of: "member"), pod, session) } catch {
@@ -118,8 +110,7 @@ extension KubernetesCommands {
                 }
             }
             let settings: EtcdClient.Configuration = try session.settings
-            async let _: Void = release.recordService(settings)
-            if release.canReplaceCluster { return try await release.stopWhenReplaced(parent: parent) }
+            try await release.recordService(settings, parent: parent)
             await promotion.value
         }
 

@@ -117,8 +117,8 @@ package final class Member {
                 context.appliedIndex, context.applier.cluster, mayCommit: !space.isDiskFull(at: context.now))
             // Answer the waiting reads, expire deadlines and publish watch events.
             answerConfirmedReads()
-            if hasTicked { runTick(&output) }
             transfers.finish(context)
+            if hasTicked { runTick(&output) }
             pace.note(context.applier.store.counters)
             publishEvents()
             // Run a limited amount of background work, such as compaction and long reads.
@@ -218,28 +218,20 @@ package final class Member {
             output.log.append(work)
         }
         context.limitProposalsOfFormerTerms()
-        expireProposals()
-        expireChanges()
-        context.proposals.dropAbandoned()
-        reconfiguration.expire(context)
+        expireOwnProposals()
+        expireRequests()
+        admission.writeBudget.expire(after: context.configuration.electionTimeout, at: context.now)
+        reconfiguration.retry(context)
         // This member now leads, so it answers these lease requests itself. One read index confirms its leadership for
         // all of them.
-        for waiter in leases.retry(context) {
-            rounds.enqueue(
-                .init(
-                    address: waiter.address, body: .lease(waiter.request), deadline: waiter.deadline,
-                    identity: waiter.identity))
-        }
-        integrity.expireHashes(context)
+        for waiter in leases.retry(context) { rounds.enqueue(waiter.pending(.ownLeadership), context) }
         integrity.checkForDamage(context)
-        if commits.isAbandoned { compaction.refuseAll(context.damagedPageError, context) }
+        if commits.isAbandoned { compaction.abandon(context.damagedPageError, context) }
         if scrub.tick(context) { output.scrubs = true }
-        ranges.expire(context)
+        ranges.reportStall(context)
         ranges.releaseReplacedStore(
             isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, context)
-        expireHeld()
-        expireTokens()
-        rounds.expire(context)
+        context.applier.auth.expireTokens(at: context.now, timeToLive: context.configuration.tokenTimeToLive)
         checkLeaderOfWatches()
         releasePublications()
         compaction.proposeDue(context)
@@ -397,6 +389,10 @@ package final class Member {
         compaction.committed(context)
     }
 
+    /// Gives up a client's copy of the backend file, because the backend thread has stopped and cannot make it.
+    /// - Returns: The client that the caller must refuse, or nil if its request has ended.
+    package func abandonCopy(_ order: BackendCopyOrder) -> RequestToken? { commits.abandonCopy(order, context) }
+
     /// Records how long a call of `iterate` that applied entries took, and warns if it was slow.
     package func applied(in duration: Duration) {
         commits.schedule.applied(in: duration)
@@ -416,23 +412,9 @@ package final class Member {
 
     // MARK: - End
 
-    private func expireProposals() {
-        let expired = context.proposals.awaitingApply.removeExpired(at: context.now)
-        if expired.isEmpty { return }
-        let unproposed = context.proposals.queuedIDs.union(reconfiguration.waitingIDs)
-        for each in expired {
-            switch each.waiter {
-            case .client(let address), .nestedTxn(let address), .membership(let address, _),
-                .downgrade(let address):
-                context.metrics.proposalsFailed += 1
-                context.responses.refuse(
-                    address,
-                    unproposed.contains(each.id) ? .deadlineExceeded : context.timeout(since: each.since))
-            case .renewal(let waiter):
-                context.responses.refuse(waiter.address, context.timeout(since: each.since))
-            case .own(.alarm): space.proposalEnded()
-            case .own(let proposal): versions.expired(proposal)
-            }
+    private func expireOwnProposals() {
+        for proposal in context.proposals.awaitingApply.removeExpiredOwn(at: context.now) {
+            if proposal == .alarm { space.proposalEnded() } else { versions.expired(proposal) }
         }
     }
 
@@ -442,40 +424,16 @@ package final class Member {
         guard integrity.hasEnteredQuarantine else { return }
         integrity.hasEnteredQuarantine = false
         assert(context.quarantine != nil, "a member that serves clients refuses them")
-        refuseClients(.quarantined)
+        refuseRequests(.quarantined) { !$0.rules.outlastsQuarantine }
+        ranges.releaseHistory()
+        compaction.abandon(.quarantined, context)
         for sink in watches.endAll() { context.responses.report(.ended(.quarantined), to: sink) }
-    }
-
-    private func refuseClients(_ error: EtcdError) {
-        commits.refuseAll(error, context)
-        ranges.refuseAll(error, context)
-        refuseAwaitingTokens(error)
-        refuseChanges(error)
-        for address in context.proposals.awaitingApply.removeClients() { context.responses.refuse(address, error) }
-        for waiter in leases.removeWaiters() { context.responses.refuse(waiter.address, error) }
-        leases.refuseLists(error, context)
-        rounds.refuseAll(error, context)
-        compaction.refuseAll(error, context)
     }
 
     /// Refuses every waiting request, because the member cannot continue.
     private func refuseEverything() {
-        refuseClients(.stopped)
-        refuseHeld(.stopped)
-        defragmentation.refuseAll(.stopped, context)
-        integrity.refuseHashes(.stopped, context)
-        for waiter in context.proposals.awaitingApply.removeAll() {
-            switch waiter {
-            case .membership(let address, _), .downgrade(let address): context.responses.refuse(address, .stopped)
-            case .client, .nestedTxn, .renewal, .own: break
-            }
-        }
-        transfers.refuseAll(.stopped, context)
-        reconfiguration.refuseAll(.stopped, context)
-        assert(
-            context.proposals.awaitingApply.count + admission.count + transfers.count
-                + reconfiguration.forwardedCount
-                == 0, "a client waits for a member that cannot continue")
+        refuseRequests(.stopped) { _ in true }
+        ranges.releaseHistory()
     }
 }
 

@@ -36,6 +36,7 @@ final class MemberContext {
     var health = ClusterHealth()
     var leaderLease: LeaderLease = LeaderLease()
     var proposals = Proposals()
+    var pending: PendingRequests = PendingRequests()
 
     var responses = ResponseBuffer()
     /// A buffer into which an entry's result is encoded before it is known whether a client waits for it.

@@ -162,7 +162,11 @@ final class MemberDriver {
             if hasStoppedThreads { lateCommit = batch } else { backendThread.post(.commit(batch)) }
         }
         for order in output.copies {
-            if hasStoppedThreads { refuse(order.address, .stopped) } else { backendThread.post(.copyForClient(order)) }
+            if !hasStoppedThreads {
+                backendThread.post(.copyForClient(order))
+            } else if let address = core.abandonCopy(order) {
+                refuse(address, .stopped)
+            }
         }
         if output.defragments { backendThread.post(.defragment) }
         if output.copiesDatabase { backendThread.post(.copy) }

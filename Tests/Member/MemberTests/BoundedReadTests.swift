@@ -16,12 +16,6 @@ import Testing
 
     // MARK: The queues
 
-    private func read(_ callID: UInt64, limit: Int, came: Int) -> BoundedReads.Read {
-        .init(
-            address: RequestToken(sink: 0, callID: callID), body: .probe(linearizable: false),
-            limit: .milliseconds(limit), deadline: at(came + limit))
-    }
-
     @Test("The state is as old as the newest round that it has caught up with")
     func stateAge() {
         var reads = LinearizableReads()
@@ -61,19 +55,26 @@ import Testing
 
     @Test("Each read is answered within its own limit, or refused at its end")
     func limits() {
+        var table = PendingRequests()
         var waiting = BoundedReads()
         #expect(!waiting.needsRound(after: nil, at: at(100)))
-        waiting.enqueue(read(1, limit: 50, came: 100))
-        waiting.enqueue(read(2, limit: 10, came: 100))
-        waiting.enqueue(read(3, limit: 20, came: 100))
+        let ids = [50, 10, 20].enumerated().map { number, milliseconds in
+            let limit = Duration.milliseconds(milliseconds)
+            let address = RequestToken(sink: 0, callID: UInt64(number))
+            let id = table.insert(PendingRequest(address, .recentState(limit: limit), until: at(100) + limit))
+            waiting.enqueue(id, limit: limit, until: at(100) + limit)
+            return id
+        }
         #expect(waiting.nextDeadline == at(110))
         #expect(waiting.needsRound(after: nil, at: at(100)))
         #expect(!waiting.needsRound(after: at(90), at: at(100)))
         #expect(waiting.needsRound(after: at(89), at: at(100)))
         #expect(waiting.takeExpired(at: at(109)).isEmpty)
-        #expect(waiting.takeReadable(asOf: at(95), at: at(109)).map(\.address.callID) == [1, 3])
-        #expect(waiting.takeExpired(at: at(110)).map(\.address.callID) == [2])
+        let readable = waiting.takeReadable(asOf: at(95), at: at(109)).map(\.id)
+        #expect(readable == [ids[0], ids[2]])
+        #expect(waiting.takeExpired(at: at(110)) == [ids[1]])
         #expect(waiting.count == 0 && waiting.nextDeadline == nil)
+        #expect(!waiting.needsRound(after: nil, at: at(110)))
     }
 
     // MARK: Members

@@ -34,7 +34,6 @@ import Testing
     @Test("What is moved for each request is small enough to be moved without a call of memmove")
     func sizes() {
         #expect(MemoryLayout<ClientRequest>.size <= 128)
-        #expect(MemoryLayout<LinearizableReads.Read>.size <= 128)
         #expect(MemoryLayout<AppliedEntry>.size <= 128)
         #expect(MemoryLayout<ResponseBatch.Response>.size <= 128)
     }

@@ -10,10 +10,11 @@ import Testing
 @Suite("The member's queues") struct QueueTests {
     private func at(_ seconds: Int) -> Instant { Instant(nanoseconds: UInt64(seconds) * 1_000_000_000) }
 
-    private func read(_ callID: UInt64, deadline: Int) -> LinearizableReads.Read {
-        .init(
-            address: RequestToken(sink: 0, callID: callID), body: .probe(linearizable: true), deadline: at(deadline))
-    }
+    /// IDs for reads, indexed by the numbers with which the tests name them.
+    private let ids: [PendingID] = {
+        var table = PendingRequests()
+        return (0...40).map { table.insert(PendingRequest(RequestToken(sink: 0, callID: $0), .walWrite)) }
+    }()
 
     @Test("Request IDs are etcd's: member, start time, counter from 1, wrapping inside 48 bits")
     func requestIDs() {
@@ -25,71 +26,49 @@ import Testing
         #expect(last.next() == 0x0001_0000_0000_0000)
     }
 
-    @Test("Pending requests come out by ID, or when their time is over")
-    func pending() {
-        var pending = RequestsAwaitingApply()
-        for id in UInt64(1)...5 {
-            pending.insert(id, .client(RequestToken(sink: 0, callID: id * 10)), since: at(0), deadline: at(Int(id)))
-        }
-        guard case .client(let address)? = pending.remove(2) else {
-            Issue.record("2 was pending")
-            return
-        }
-        #expect(address.callID == 20)
-        #expect(pending.remove(2) == nil)
-        #expect(pending.removeExpired(at: at(0)).isEmpty)
-        let due = pending.removeExpired(at: at(4)).map { expired -> UInt64 in
-            if case .client(let address) = expired.waiter { address.callID } else { 0 }
-        }
-        #expect(due == [10, 30, 40])
-        #expect(pending.contains(5) && !pending.contains(4))
-        #expect(pending.count == 1)
-        #expect(pending.removeAll().count == 1)
-    }
-
     @Test("One round serves all reads that came before it; later ones wait for the next")
     func reads() {
         var reads = LinearizableReads()
-        reads.enqueue(read(1, deadline: 9))
-        reads.enqueue(read(2, deadline: 9))
+        reads.enqueue(ids[1])
+        reads.enqueue(ids[2])
         #expect(reads.needsRound(at: at(0)))
         reads.beginRound(100, at: at(0))
-        reads.enqueue(read(3, deadline: 9))
+        reads.enqueue(ids[3])
         #expect(!reads.needsRound(at: at(0)))
         reads.confirm(99, at: LogIndex(4))
         #expect(reads.takeReadable(applied: .max).isEmpty)
         reads.confirm(100, at: LogIndex(5))
         #expect(reads.takeReadable(applied: LogIndex(4)).isEmpty)
-        #expect(reads.takeReadable(applied: LogIndex(5)).map(\.address.callID) == [1, 2])
+        #expect(reads.takeReadable(applied: LogIndex(5)) == [ids[1], ids[2]])
         #expect(reads.needsRound(at: at(0)))
         #expect(reads.count == 1)
     }
 
-    @Test("A round without an answer is started anew with all reads, and reads give up at their deadline")
+    @Test("A round without an answer is started anew with all reads, except those that have ended")
     func slowRound() {
         var reads = LinearizableReads()
-        reads.enqueue(read(1, deadline: 3))
+        reads.enqueue(ids[1])
         reads.beginRound(1, at: at(0))
-        reads.enqueue(read(2, deadline: 9))
+        reads.enqueue(ids[2])
         #expect(reads.needsRound(at: at(1)))
         reads.beginRound(2, at: at(1))
         #expect(reads.slowRounds == 1)
-        #expect(reads.takeExpired(at: at(3)).map(\.address.callID) == [1])
+        reads.keep { $0 != ids[1] }
         reads.confirm(2, at: LogIndex(1))
-        #expect(reads.takeReadable(applied: LogIndex(1)).map(\.address.callID) == [2])
+        #expect(reads.takeReadable(applied: LogIndex(1)) == [ids[2]])
     }
 
     @Test("A late answer serves its own round and the earlier ones, and no later read")
     func lateAnswers() {
         var reads = LinearizableReads()
         for round in 1...40 {
-            reads.enqueue(read(UInt64(round), deadline: 99))
+            reads.enqueue(ids[round])
             reads.beginRound(UInt64(round), at: at(round))
         }
         reads.confirm(1, at: LogIndex(1))
         #expect(reads.takeReadable(applied: .max).isEmpty, "only so many rounds are kept")
         reads.confirm(38, at: LogIndex(1))
-        #expect(reads.takeReadable(applied: .max).map(\.address.callID) == Array(1...38))
+        #expect(reads.takeReadable(applied: .max) == Array(ids[1...38]))
         #expect(reads.count == 2 && reads.stateAsOf == at(38))
     }
 

@@ -7,6 +7,4 @@ struct AdmissionQueues {
     var writeBudget: WriteBudget
 
     init(_ configuration: MemberConfiguration) { writeBudget = WriteBudget(size: configuration.writeBudgetBytes) }
-
-    var count: Int { awaitingState.count + awaitingBudget.count + awaitingTokens.count }
 }

@@ -31,7 +31,7 @@ extension Member {
         let state: MemberState = state
         releaseHeld(in: state)
         // `headroom` is how many more requests may wait. Many requests are answered at once and never wait, so it is
-        // recomputed from the queues before a request is refused.
+        // recomputed before a request is refused.
         var headroom: Int = 0
         for request in requests {
             if headroom <= 0 { headroom = context.configuration.maxWaitingRequests - waitingRequests }
@@ -44,12 +44,6 @@ extension Member {
             headroom -= 1
             admit(request, from: sink, in: state)
         }
-    }
-
-    /// The number of requests in all queues of the member, except maintenance requests, which have smaller limits.
-    private var waitingRequests: Int {
-        admission.count + context.proposals.awaitingApply.count + rounds.count + ranges.count + leases.forwardedCount
-            + reconfiguration.forwardedCount + transfers.count
     }
 
     /// Serves, queues, holds or refuses one request, according to `state`.
@@ -72,9 +66,12 @@ extension Member {
         case .refuse(let error): turnAway(request, error, from: sink)
         case .hold:
             let streamLimit: Instant? = request.body.isPartOfStream ? context.now + MemberLimits.streamHold : nil
-            let until: Instant? = limit ?? request.deadline ?? streamLimit
-            admission.awaitingState.append(
-                RequestsAwaitingState.Held(request: request, sink: sink, until: until), in: state)
+            let deadline: Instant = limit ?? request.deadline ?? streamLimit ?? PendingRequest.noDeadline
+            let id = context.pending.insert(
+                PendingRequest(
+                    request.address(at: sink), .memberState(hasClientDeadline: request.deadline != nil),
+                    until: deadline, body: request.body, caller: nil))
+            admission.awaitingState.append(id, request, in: state)
         }
     }
 
@@ -85,20 +82,12 @@ extension Member {
         if admission.awaitingState.isEmpty { return }
         let state: MemberState = state()
         if admission.awaitingState.state == state { return }
-        expireHeld()
-        for each in admission.awaitingState.takeAll() {
-            admit(each.request, from: each.sink, in: state, heldUntil: each.until)
+        for (id, request) in admission.awaitingState.takeAll() {
+            if let deadline = context.pending[id]?.deadline, deadline <= context.now { expire(id) }
+            guard let held = context.resume(id) else { continue }
+            let limit: Instant? = held.deadline == PendingRequest.noDeadline ? nil : held.deadline
+            admit(request, from: held.address.sink, in: state, heldUntil: limit)
         }
-    }
-
-    func expireHeld() {
-        for (each, error) in admission.awaitingState.takeEnded(at: context.now) {
-            turnAway(each.request, error, from: each.sink)
-        }
-    }
-
-    func refuseHeld(_ error: EtcdError) {
-        for each in admission.awaitingState.takeAll() { turnAway(each.request, error, from: each.sink) }
     }
 
     /// Returns the cost in bytes of a key or lease write that must queue because too many writes are in flight. Returns
@@ -119,9 +108,10 @@ extension Member {
 
     private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
         let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
-        admission.awaitingBudget.append(
-            WritesAwaitingBudget.Change(request: request, sink: sink, since: context.now, deadline: deadline),
-            cost: cost)
+        let address = request.address(at: sink)
+        let id = context.pending.insert(PendingRequest(address, .writeBudget(since: context.now), until: deadline))
+        request.deadline = deadline
+        admission.awaitingBudget.append(id, request, of: address.client, cost: cost)
     }
 
     var isWriteBudgetOpen: Bool {
@@ -139,40 +129,22 @@ extension Member {
         let state: MemberState = state
         releaseHeld(in: state)
         // A member that refuses clients empties the queue at once, however many writes are in flight.
-        while isWriteBudgetOpen || !state.servesClients, let change = admission.awaitingBudget.takeNext() {
-            noteWait(of: change)
-            guard change.deadline > context.now else {
-                context.responses.refuse(change.address, .timeout)
-                continue
-            }
-            var request: ClientRequest = change.request
-            request.deadline = change.deadline
-            admit(request, from: change.sink, in: state, hasTurn: true)
+        while isWriteBudgetOpen || !state.servesClients, let (id, request) = admission.awaitingBudget.takeNext() {
+            if case .writeBudget(let since)? = context.pending[id]?.stage { noteBudgetWait(since: since) }
+            guard let write = context.resume(id) else { continue }
+            admit(request, from: write.address.sink, in: state, hasTurn: true)
         }
     }
 
-    func expireChanges() {
-        for change in admission.awaitingBudget.takeExpired(at: context.now) {
-            noteWait(of: change)
-            context.responses.refuse(change.address, .timeout)
-        }
-        admission.writeBudget.expire(after: context.configuration.electionTimeout, at: context.now)
-    }
-
-    private func noteWait(of change: WritesAwaitingBudget.Change) {
-        context.metrics.changeWaits.observe((context.now - change.since).inSeconds)
-    }
-
-    func refuseChanges(_ error: EtcdError) {
-        while let change = admission.awaitingBudget.takeNext() { context.responses.refuse(change.address, error) }
-    }
+    /// Records in the metrics how long a write has waited for the write budget.
+    func noteBudgetWait(since: Instant) { context.metrics.changeWaits.observe((context.now - since).inSeconds) }
 
     /// Fails a call, or ends the stream of a watch.
     private func turnAway(_ request: ClientRequest, _ error: EtcdError, from sink: SinkID) {
         if case .watch(.revision(let id, _, _)) = request.body {
             return context.responses.report(.answer(.unavailable(error), to: id, context.header), to: sink)
         }
-        context.responses.refuse(RequestToken(sink: sink, callID: request.callID, client: request.client), error)
+        context.responses.refuse(request.address(at: sink), error)
     }
 }
 

@@ -2,8 +2,8 @@
 /// one member and continue at another.
 struct RequestsAwaitingTokens {
     struct Waiting {
+        var id: PendingID
         var request: ClientRequest
-        var sink: SinkID
         /// The index of the entry that created the token.
         var index: UInt64
     }
@@ -11,8 +11,6 @@ struct RequestsAwaitingTokens {
     private var waiting: [Waiting] = []
     /// No waiting request needs a log index below this one.
     private var earliestIndex: UInt64 = .max
-
-    var count: Int { waiting.count }
 
     mutating func append(_ request: Waiting) {
         assert(request.request.deadline != nil, "a request without a deadline could wait for ever")
@@ -27,7 +25,9 @@ struct RequestsAwaitingTokens {
         hasReady(applied: applied) ? take { $0.index <= applied } : []
     }
 
-    mutating func take(where isLeaving: (Waiting) -> Bool) -> [Waiting] {
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { _ = take { !isWaiting($0.id) } }
+
+    private mutating func take(where isLeaving: (Waiting) -> Bool) -> [Waiting] {
         if waiting.isEmpty { return [] }
         let leaving: [Waiting] = waiting.filter(isLeaving)
         waiting.removeAll(where: isLeaving)

@@ -28,12 +28,9 @@ struct Reconfiguration {
     /// The learner promotions that did not reach a leader. As in etcd, they are retried; this happens at the next tick.
     private var failedPromotions: [UInt64] = []
     /// The clients that wait for the leader's decision on a promotion, by the promotion's number.
-    private var forwarded: [UInt64: (address: RequestToken, deadline: Instant, learner: MemberID, token: String?)] = [:]
+    private var forwarded: [UInt64: (id: PendingID, learner: MemberID, token: String?)] = [:]
     /// Whether this member has been removed from the cluster.
     private(set) var isRemoved = false
-
-    /// The number of clients that wait for the leader to promote a learner. `Proposals` does not count these clients.
-    var forwardedCount: Int { forwarded.count }
 
     // MARK: 1. Requests
 
@@ -92,9 +89,11 @@ struct Reconfiguration {
     ) {
         let number = context.ids.next()
         assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
+        let client = context.pending.insert(
+            PendingRequest(address, .promotion(number: number, isSent: false), until: deadline))
         // The client's auth token goes to the leader in a header. It is sent only with authentication on, because only
         // then has this member verified it.
-        forwarded[number] = (address, deadline, id, context.applier.auth.isEnabled ? token : nil)
+        forwarded[number] = (client, id, context.applier.auth.isEnabled ? token : nil)
         promotions.append(number)
     }
 
@@ -194,14 +193,16 @@ struct Reconfiguration {
     // MARK: 3. Proposals
 
     private mutating func propose(
-        _ change: ConfChange, _ answer: RequestsAwaitingApply.MembershipAnswer, _ address: RequestToken,
+        _ change: ConfChange, _ answer: PendingRequest.MembershipAnswer, _ address: RequestToken,
         _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
         var change = change
         change.id = context.ids.next()
-        if try !submit(change, context) { waiting.append(change) }
-        context.proposals.awaitingApply.insert(
-            change.id, .membership(address, answer), since: context.now, deadline: deadline)
+        let isProposed = try submit(change, context)
+        if !isProposed { waiting.append(change) }
+        let stage: PendingRequest.Stage = .membershipChange(
+            proposal: change.id, since: context.now, answer: answer, isProposed: isProposed)
+        context.awaitApply(PendingRequest(address, stage, until: deadline))
     }
 
     /// Hands a membership change to raft.
@@ -232,16 +233,18 @@ struct Reconfiguration {
         let promotions = promotions
         self.promotions = []
         for number in promotions {
-            guard let (address, deadline, learner, token) = forwarded[number] else { continue }
+            guard let (client, learner, token) = forwarded[number] else { continue }
             guard context.node.isLeader else {
                 context.outgoing.promotions.append(
                     ForwardedPromotion(number: number, learner: learner, leader: context.node.leader, token: token))
+                context.pending.move(client, to: .promotion(number: number, isSent: true))
                 continue
             }
             forwarded[number] = nil
-            do throws(EtcdError) { try promote(learner, address, deadline, context) } catch {
+            guard let request = context.resume(client) else { continue }
+            do throws(EtcdError) { try promote(learner, request.address, request.deadline, context) } catch {
                 countRefusedPromotion(error, context)
-                context.responses.refuse(address, error)
+                context.refuse(request, error)
             }
         }
         assert(self.promotions.isEmpty, "a promotion waits although there is a leader")
@@ -253,7 +256,9 @@ struct Reconfiguration {
         // A new leader drops membership changes until it has applied the entries of earlier terms.
         guard context.hasAppliedOwnTerm else { return }
         while let change = waiting.first {
-            guard context.proposals.awaitingApply.contains(change.id) else {
+            guard let client = context.proposals.awaitingApply.client(change.id),
+                case .membershipChange(_, let since, let answer, _)? = context.pending[client]?.stage
+            else {
                 waiting.removeFirst()
                 continue
             }
@@ -261,49 +266,38 @@ struct Reconfiguration {
                 guard try submit(change, context) else { return }
                 waiting.removeFirst()
                 proposed = change.id
-                return
+                return context.pending.move(
+                    client, to: .membershipChange(proposal: change.id, since: since, answer: answer, isProposed: true))
             } catch {
                 waiting.removeFirst()
-                if case .membership(let address, _)? = context.proposals.awaitingApply.remove(change.id) {
-                    context.responses.refuse(address, error)
+                if let request = context.resume(proposal: change.id, type: .confChange) {
+                    context.refuse(request, error)
                 }
             }
         }
     }
 
-    /// The IDs of the changes that are not proposed yet.
-    var waitingIDs: [UInt64] { waiting.map(\.id) }
-
-    /// Drops the queued membership changes that have timed out. Refuses the learner promotions that have timed out, and
-    /// retries those that did not reach a leader. Takes O(waiting).
-    mutating func expire(_ context: MemberContext) {
+    /// Drops the queued membership changes whose requests have ended, and retries the learner promotions that did not
+    /// reach a leader. The member calls this once a tick. Takes O(waiting).
+    mutating func retry(_ context: MemberContext) {
         waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
-        defer { promotions += exchange(&failedPromotions, with: []).filter { forwarded[$0] != nil } }
-        guard forwarded.values.contains(where: { $0.deadline <= context.now }) else { return }
-        let unsent = Set(context.hasLeader ? [] : promotions)
-        for number in forwarded.keys.sorted() {
-            guard let (address, deadline, _, _) = forwarded[number], deadline <= context.now else { continue }
-            forwarded[number] = nil
-            context.responses.refuse(address, unsent.contains(number) ? .noLeader : .timeout)
-        }
         promotions.removeAll { forwarded[$0] == nil }
+        for number in exchange(&failedPromotions, with: []) {
+            guard let client = forwarded[number]?.id else { continue }
+            context.pending.move(client, to: .promotion(number: number, isSent: false))
+            promotions.append(number)
+        }
         checkInvariants()
     }
+
+    /// Forgets a learner promotion whose request has ended.
+    mutating func removePromotion(_ number: UInt64) { forwarded[number] = nil }
 
     private func checkInvariants() {
         assert(promotions.allSatisfy { forwarded[$0] != nil }, "a promotion would be forwarded for no client")
         assert(waiting.allSatisfy { $0.id != proposed }, "a change would be proposed twice")
-        assert(Set(waitingIDs).count == waiting.count, "a change waits twice")
+        assert(Set(waiting.map(\.id)).count == waiting.count, "a change waits twice")
         assert(Set(promotions).count == promotions.count, "a promotion would be forwarded twice")
-    }
-
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        waiting = []
-        proposed = nil
-        promotions = []
-        for number in forwarded.keys.sorted() {
-            if let waiter = forwarded.removeValue(forKey: number) { context.responses.refuse(waiter.address, error) }
-        }
     }
 
     // MARK: 4. Applied changes
@@ -419,9 +413,10 @@ struct Reconfiguration {
 
     /// Answers the client of the change with this ID, which has been applied or refused.
     private func answer(_ id: UInt64, _ refusal: MembershipError?, _ context: MemberContext) {
-        guard id != 0, case .membership(let address, let answer)? = context.proposals.awaitingApply.remove(id) else {
-            return
-        }
+        guard let request = context.resume(proposal: id, type: .confChange),
+            case .membershipChange(_, _, let answer, _) = request.stage
+        else { return }
+        let address = request.address
         if let refusal {
             if answer == .promoted { countRefusedPromotion(refusal.clientError, context) }
             return context.responses.refuse(address, refusal.clientError)
@@ -436,7 +431,9 @@ struct Reconfiguration {
         if let error, error == .timeout || error == .notLeader || error.code == .unknown {
             return failedPromotions.append(number)
         }
-        guard let (address, _, learner, _) = forwarded.removeValue(forKey: number) else { return }
+        guard let (client, learner, _) = forwarded.removeValue(forKey: number),
+            let address = context.resume(client)?.address
+        else { return }
         if let error { return context.responses.refuse(address, error) }
         var response = Etcdserverpb_MemberPromoteResponse()
         response.header = context.clusterHeader
@@ -449,7 +446,7 @@ struct Reconfiguration {
     }
 
     private func respond(
-        _ answer: RequestsAwaitingApply.MembershipAnswer, to address: RequestToken, _ context: MemberContext
+        _ answer: PendingRequest.MembershipAnswer, to address: RequestToken, _ context: MemberContext
     ) {
         let members = context.listedMembers
         switch answer {

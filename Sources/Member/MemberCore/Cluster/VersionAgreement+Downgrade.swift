@@ -51,7 +51,7 @@ extension VersionAgreement {
         if action == DowngradeAction.cancel {
             // As in etcd since 3.6: it is no error to cancel a downgrade that was never begun.
             guard isInProgress else { return answerDowngrade(to: address, context) }
-            return proposeDowngrade(.none, .downgrade(address), deadline, context)
+            return proposeDowngrade(.none, for: address, deadline, context)
         }
         guard let current = context.applier.cluster.version else { throw .clusterVersionUnavailable }
         let target = try Self.target(text)
@@ -59,19 +59,22 @@ extension VersionAgreement {
         assert(target < current, "a downgrade from \(current) leads to \(target)")
         guard !isInProgress else { throw .downgradeInProgress }
         guard action == DowngradeAction.enable else { return answerDowngrade(to: address, context) }
-        proposeDowngrade(
-            DowngradeInfo(isEnabled: true, targetText: "\(target)"), .downgrade(address), deadline, context)
+        proposeDowngrade(DowngradeInfo(isEnabled: true, targetText: "\(target)"), for: address, deadline, context)
     }
 
     private func proposeDowngrade(
-        _ info: DowngradeInfo, _ waiter: RequestsAwaitingApply.Waiter, _ deadline: Instant, _ context: MemberContext
+        _ info: DowngradeInfo, for address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) {
+        let id = context.ids.next()
+        context.proposals.queue(Self.downgradeEntry(info, requestID: id, context), id)
+        context.awaitApply(PendingRequest(address, .downgrade(proposal: id, since: context.now), until: deadline))
+    }
+
+    private static func downgradeEntry(_ info: DowngradeInfo, requestID: UInt64, _ context: MemberContext) -> [UInt8] {
         assert(info.isEnabled != context.applier.cluster.downgrade.isEnabled, "the downgrade has begun or ended before")
         assert(!info.isEnabled || info.target != nil, "members cannot decode the target \(info.targetText)")
-        let id = context.ids.next()
         let message = InternalRequestEncoder.downgrade(enabled: info.isEnabled, target: info.targetText)
-        context.proposals.queue(ProposalKind.downgradeInfoSet.entry(message, requestID: id), id)
-        context.proposals.awaitingApply.insert(id, waiter, since: context.now, deadline: deadline)
+        return ProposalKind.downgradeInfoSet.entry(message, requestID: requestID)
     }
 
     func answerDowngrade(to address: RequestToken, _ context: MemberContext) {
@@ -109,7 +112,9 @@ extension VersionAgreement {
             })
         else { return }
         context.log(.info, "the cluster has been downgraded", ["cluster-version": "\(target)"])
-        proposeDowngrade(.none, .own(.downgradeEnd), context.now + context.configuration.requestTimeout, context)
+        context.propose(own: .downgradeEnd, until: context.requestLimit) {
+            Self.downgradeEntry(.none, requestID: $0, context)
+        }
         isEndingDowngrade = true
     }
 

@@ -8,21 +8,14 @@ internal import RaftCore
 /// Runs leadership transfers: at a client's request, for `--leader-priority`, and before the member stops, so that the
 /// other members need not wait for an election timeout.
 struct LeadershipTransfers {
-    private struct Transfer {
-        var target: MemberID
-        var address: RequestToken
-        var deadline: Instant
-    }
-
     /// The clients that wait until their target has become the leader.
-    private var transfers: [Transfer] = []
+    private var transfers: [(id: PendingID, target: MemberID)] = []
     private var preference: LeaderPreference = LeaderPreference()
     /// The time at which a stopping member gives up waiting for its leadership transfer.
     private var stopDeadline: Instant?
     /// Whether the member may be stopped, because it has transferred leadership or no member can take it.
     private(set) var mayStop = false
 
-    var count: Int { transfers.count }
     var isStopping: Bool { mayStop || stopDeadline != nil }
 
     /// Begins a leadership transfer that a client has requested.
@@ -39,7 +32,8 @@ struct LeadershipTransfers {
                 "local-member-id": "\(context.localID)", "current-leader-member-id": "\(context.node.leader)",
                 "transferee-member-id": "\(target)",
             ])
-        transfers.append(Transfer(target: target, address: address, deadline: deadline))
+        let id = context.pending.insert(PendingRequest(address, .leadershipTransfer, until: deadline))
+        transfers.append((id, target))
         context.node.transferLeadership(to: target)
     }
 
@@ -65,7 +59,7 @@ struct LeadershipTransfers {
         context.node.transferLeadership(to: target)
     }
 
-    /// Ends the transfers that are complete or have expired.
+    /// Answers the clients whose transfers are complete, and decides whether a stopping member has waited long enough.
     mutating func finish(_ context: MemberContext) {
         assert(!mayStop || stopDeadline == nil, "the member may be stopped while it transfers leadership")
         if let deadline = stopDeadline, !context.node.isLeader {
@@ -82,21 +76,15 @@ struct LeadershipTransfers {
                 .info, context.node.isLeader ? "leadership transfer failed" : "leadership transfer finished")
         }
         guard !transfers.isEmpty else { return }
-        transfers.removeAll { transfer in
-            if context.node.leader == transfer.target {
-                var response = Etcdserverpb_MoveLeaderResponse()
-                response.header = context.clusterHeader
-                context.answer(response, to: transfer.address)
-                return true
-            }
-            guard context.now >= transfer.deadline else { return false }
-            context.responses.refuse(transfer.address, .leaderTransferTimeout)
-            return true
+        let leader = context.node.leader
+        for transfer in transfers where transfer.target == leader {
+            guard let request = context.resume(transfer.id) else { continue }
+            var response = Etcdserverpb_MoveLeaderResponse()
+            response.header = context.clusterHeader
+            context.answer(response, to: request.address)
         }
+        transfers.removeAll { $0.target == leader }
     }
 
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for transfer in transfers { context.responses.refuse(transfer.address, error) }
-        transfers = []
-    }
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { transfers.removeAll { !isWaiting($0.id) } }
 }

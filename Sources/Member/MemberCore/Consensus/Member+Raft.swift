@@ -65,18 +65,17 @@ extension Member {
         // The former leader will not answer the pending read index requests, so their reads are queued again.
         guard former.id != .none else { return }
         if state.leader == .none { context.leader.lostAt = context.now }
-        for read in rounds.takeUnconfirmed() {
-            guard case .lease(let lease) = read.body else {
-                rounds.enqueue(read)
+        for id in rounds.takeUnconfirmed() {
+            guard let read = context.pending[id] else { continue }
+            guard read.needsLeaseLeader else {
+                rounds.requeue(id)
                 continue
             }
             // The next leader answers this lease request without checking the client's rights, so this member checks
-            // them before it forwards the request.
-            do throws(EtcdError) {
-                try context.authorizeAgain(read)
-                try leases.accept(LeaseWaiter(lease, read), context)
-            } catch {
-                context.responses.refuse(read.address, .leaderChanged)
+            // them before it forwards the request. Its users may be outdated, so a refused client is told to retry.
+            guard let request = context.resume(id, denial: .leaderChanged) else { continue }
+            do throws(EtcdError) { try leases.accept(LeaseWaiter(request), context) } catch {
+                context.refuse(request, .leaderChanged)
             }
         }
     }
@@ -88,11 +87,20 @@ extension Member {
         if let seconds = completion.syncSeconds { health.delays.note(.seconds(seconds), at: context.now) }
         entries.timeline.synced(through: completion.sequence, at: context.now)
         send(context.node.appended(through: completion.sequence))
-        rounds.logged(through: completion.sequence)
+        rounds.logged(through: completion.sequence, context)
         if let snapshot = completion.snapshot {
             snapshots.saved(snapshot, v2Entry: versions.v2Entry, context)
             versions.snapshotSaved(context)
         }
         if let snapshot = completion.received { snapshots.received(snapshot, context) }
+    }
+}
+
+extension PendingRequest {
+    /// Whether this is a lease request that no leader has answered yet.
+    fileprivate var needsLeaseLeader: Bool {
+        if case .rightsToLeaseKeys = stage { return false }
+        if case .lease? = body { return true }
+        return false
     }
 }

@@ -139,8 +139,8 @@ extension Member {
                 "backend-stalled-for": "\(backendPart.stall.inSeconds)s",
                 "backend-backlog-bytes": "\(backendBacklogBytes)",
             ])
-        rounds.refuseAll(.retryElsewhere, context)
-        commits.refuseAll(.diskStalled, context)
+        refuseRequests(.retryElsewhere, where: \.awaitsReadIndex)
+        commits.refuseCopies(.diskStalled, context)
         releasePublications()
         for sink in watches.endAll() { context.responses.report(.ended(.diskStalled), to: sink) }
     }

@@ -23,7 +23,7 @@ package enum ReplacedDatabase: Sendable {
 /// member's database.
 struct IntegrityChecks {
     /// The pending hashes of the store, for clients and for comparisons with peers.
-    private(set) var hashes: StoreHashes
+    var hashes: StoreHashes
     private(set) var state: DataIntegrity
     /// A database fetched from a healthy member, which the backend thread is to install in place of this member's.
     var replacement: FetchedDatabase?
@@ -272,9 +272,10 @@ extension IntegrityChecks {
         _ context: MemberContext
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired waits for a hash")
-        guard hashes.accept(request, for: address, of: caller, until: deadline, at: context.now) else {
-            throw context.refusal(.maintenance)
-        }
+        guard !hashes.isFull else { throw context.refusal(.maintenance) }
+        let id = context.pending.insert(
+            PendingRequest(address, .hash, until: deadline, body: .hashKV(request), caller: caller))
+        hashes.accept(request, for: id, at: context.now)
     }
 
     /// Does a limited amount of work on the requested store hashes, and delivers those that are finished.
@@ -283,40 +284,23 @@ extension IntegrityChecks {
             switch completion.hash {
             case .success(let hash):
                 context.metrics.hashKV.observe(completion.duration.inSeconds)
-                guard case .client(let address) = completion.requester else {
+                guard case .client(let id) = completion.requester else {
                     hashed(hash, context)
                     continue
                 }
-                context.responses.answer(address) { out throws(EtcdError) in
-                    // Check the client's permission again. The hash covers a newer state than the one at the request,
-                    // because it may have started late or restarted after a compaction.
-                    try context.authorizeAgain(.hashKV([]), for: completion.caller)
+                guard let request = context.resume(id) else { continue }
+                context.responses.answer(request.address) { out throws(EtcdError) in
                     context.applier.store.append(hash, header: context.header, to: &out)
                 }
             case .failure(let error):
                 let refusal = context.clientError(error)
-                guard case .client(let address) = completion.requester else {
+                guard case .client(let id) = completion.requester else {
                     hashed(nil, context)
                     continue
                 }
-                context.responses.refuse(address, refusal)
+                context.refuse(id, refusal)
             }
         }
-    }
-
-    /// Cancels a client's hash, and returns false if none is being computed for this request.
-    mutating func cancelHash(for address: RequestToken) -> Bool { hashes.cancel(address) }
-
-    mutating func expireHashes(_ context: MemberContext) {
-        for address in hashes.expire(at: context.now) { context.responses.refuse(address, .timeout) }
-    }
-
-    /// Refuses all clients that wait for a hash of the store. Also ends any data comparison with peers that waits for
-    /// one.
-    mutating func refuseHashes(_ error: EtcdError, _ context: MemberContext) {
-        let removed = hashes.removeAll()
-        for address in removed.clients { context.responses.refuse(address, error) }
-        if removed.isOwnDropped { hashed(nil, context) }
     }
 }
 

@@ -8,14 +8,13 @@ internal import Platform
 /// Invariants: (1) at most `limit` clients wait; (2) a hash for the member's own check begins when it is requested.
 struct StoreHashes {
     enum Requester: Equatable {
-        case client(RequestToken)
+        case client(PendingID)
         /// The hash is for the member's own comparison with its peers.
         case check
     }
 
     struct Completion {
         var requester: Requester
-        var caller: Caller?
         /// The time from the request to its completion.
         var duration: Duration
         var hash: Result<KeyValueHash, StoreError>
@@ -23,11 +22,9 @@ struct StoreHashes {
 
     private struct Waiting {
         var requester: Requester
-        var caller: Caller?
         /// The encoded `HashKVRequest`.
         var request: [UInt8]
         var begun: Instant
-        var deadline: Instant
         /// The computation in progress. It is nil before hashing has begun, and after the store has been replaced.
         var run: HashRun?
     }
@@ -51,17 +48,14 @@ struct StoreHashes {
     /// The time at which hashing should continue, or nil while no hash is requested.
     var due: Instant? { waiting.isEmpty ? nil : nextSlice }
 
+    /// Whether no further client may wait for a hash.
+    var isFull: Bool { waiting.count >= limit }
+
     /// Queues a client's request for a hash.
     /// - Parameter request: The encoded `HashKVRequest`.
-    /// - Returns: False if too many requests are waiting.
-    mutating func accept(
-        _ request: [UInt8], for client: RequestToken, of caller: Caller?, until deadline: Instant, at now: Instant
-    ) -> Bool {
-        guard waiting.count < limit else { return false }
-        append(
-            Waiting(requester: .client(client), caller: caller, request: request, begun: now, deadline: deadline),
-            at: now)
-        return true
+    mutating func accept(_ request: [UInt8], for client: PendingID, at now: Instant) {
+        assert(!isFull, "more clients wait than the limit allows")
+        append(Waiting(requester: .client(client), request: request, begun: now), at: now)
     }
 
     /// Requests the hash of the store as it is now, to compare it with the peers' hashes. The hash that a compaction
@@ -69,9 +63,7 @@ struct StoreHashes {
     mutating func requestOwn(_ store: KeyValueStore, at now: Instant) throws(StoreError) {
         assert(!waiting.contains { $0.requester == .check }, "two own hashes at once")
         let run = try store.beginHash(0)
-        append(
-            Waiting(requester: .check, request: [], begun: now, deadline: Instant(nanoseconds: .max), run: run),
-            at: now)
+        append(Waiting(requester: .check, request: [], begun: now, run: run), at: now)
     }
 
     private mutating func append(_ hash: Waiting, at now: Instant) {
@@ -102,21 +94,13 @@ struct StoreHashes {
             }
             waiting.removeFirst()
             assert(now >= first.begun, "a hash was complete before its request")
-            results.append(
-                Completion(requester: first.requester, caller: first.caller, duration: now - first.begun, hash: hash))
+            results.append(Completion(requester: first.requester, duration: now - first.begun, hash: hash))
         }
         return results
     }
 
-    /// Cancels a client's hash, and returns false if none is being computed for this request.
-    mutating func cancel(_ client: RequestToken) -> Bool {
-        guard let index = waiting.firstIndex(where: { $0.requester == .client(client) }) else { return false }
-        waiting.remove(at: index)
-        return true
-    }
-
-    /// Removes and returns the clients whose deadline has passed.
-    mutating func expire(at now: Instant) -> [RequestToken] { removeClients { now >= $0.deadline } }
+    /// Stops computing the hash for a request that has ended.
+    mutating func remove(_ client: PendingID) { waiting.removeAll { $0.requester == .client(client) } }
 
     /// Restarts the hashes for clients, because the store that they were reading has been replaced. A hash for
     /// comparing data with the peers is dropped instead.
@@ -127,24 +111,5 @@ struct StoreHashes {
         for i in waiting.indices { waiting[i].run = nil }
         assert(count - waiting.count <= 1, "two own hashes at once")
         return waiting.count < count
-    }
-
-    /// Drops all pending hashes.
-    /// - Returns: The clients that were waiting, and whether a hash for comparing data with the peers was dropped.
-    mutating func removeAll() -> (clients: [RequestToken], isOwnDropped: Bool) {
-        let clients = removeClients { _ in true }
-        assert(waiting.count <= 1, "two own hashes at once")
-        defer { waiting = [] }
-        return (clients, !waiting.isEmpty)
-    }
-
-    private mutating func removeClients(where isMeant: (Waiting) -> Bool) -> [RequestToken] {
-        var clients: [RequestToken] = []
-        waiting.removeAll { hash in
-            guard case .client(let client) = hash.requester, isMeant(hash) else { return false }
-            clients.append(client)
-            return true
-        }
-        return clients
     }
 }

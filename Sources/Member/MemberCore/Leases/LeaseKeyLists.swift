@@ -12,16 +12,17 @@ struct LeaseKeyLists {
     private static let firstStep: Int = 1000
 
     private final class List {
-        let waiter: LeaseWaiter
-        let checksRights: Bool
+        /// The user whose right to each key must be checked, or nil if the keys need no check.
+        let reader: ClientIdentity?
+        let responseLimit: Int32?
         var keys: any IteratorProtocol<[UInt8]>
         /// An estimate of the number of keys that are not in `message` yet.
         var keysLeft: Int
         var message: [UInt8] = []
 
         init(_ waiter: LeaseWaiter, checksRights: Bool, keys: any IteratorProtocol<[UInt8]>, count: Int) {
-            self.waiter = waiter
-            self.checksRights = checksRights
+            reader = checksRights ? waiter.identity : nil
+            responseLimit = waiter.request.responseLimit
             self.keys = keys
             keysLeft = count
         }
@@ -35,15 +36,10 @@ struct LeaseKeyLists {
         static func < (a: Turn, b: Turn) -> Bool { (a.keysLeft, a.arrival) < (b.keysLeft, b.arrival) }
     }
 
-    /// The responses whose key lists are unfinished. `turns` and `deadlines` refer to them by their positions in this
-    /// array.
-    private var slots: [List?] = []
-    private var freeSlots: [Int] = []
-    private var slotOfRequest: [RequestToken: Int] = [:]
+    /// The responses whose key lists are unfinished. This dictionary and `turns` are keyed by the requests' slots in
+    /// ``PendingRequests``, so a list must leave them as soon as its request leaves that table.
+    private var lists: [Int: (id: PendingID, list: List)] = [:]
     private var turns: IndexedPriorityQueue<Turn> = IndexedPriorityQueue()
-    /// The deadlines of the queued responses on which work has not resumed yet. Once it has, a response is always
-    /// finished.
-    private var deadlines: IndexedPriorityQueue<Instant> = IndexedPriorityQueue()
     private var arrivals: Int = 0
 
     var isEmpty: Bool { turns.isEmpty }
@@ -59,54 +55,50 @@ struct LeaseKeyLists {
         // A request that another member has forwarded gets a new deadline. Its original one, of one second, is meant
         // only for the read index.
         let isForwarded: Bool = waiter.request.isForwarded
-        let deadline: Instant? = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
+        let deadline: Instant = isForwarded ? context.now + context.configuration.requestTimeout : waiter.deadline
         var left: Int = min(Self.firstStep, context.configuration.applySlice)
         do throws(EtcdError) {
             try LeaseResponse.timeToLive(seconds: seconds, granted: granted, keys: []).append(
                 to: &list.message, for: waiter.request, header: isForwarded ? nil : context.currentHeader)
-            guard try Self.extend(list, &left, context) else { return enqueue(list, until: deadline) }
+            guard try Self.extend(list, &left, context) else {
+                let id = context.pending.insert(PendingRequest(waiter.address, .leaseKeyList, until: deadline))
+                return enqueue(id, list)
+            }
             context.responses.answer(waiter.address, with: list.message[...])
         } catch {
             context.responses.refuse(waiter.address, error)
         }
     }
 
-    private mutating func enqueue(_ list: List, until deadline: Instant?) {
-        let slot: Int = freeSlots.popLast() ?? slots.count
-        if slot == slots.count { slots.append(nil) }
-        slots[slot] = list
-        slotOfRequest[list.waiter.address] = slot
+    private mutating func enqueue(_ id: PendingID, _ list: List) {
+        assert(lists[id.slot] == nil, "a list whose request has ended is still queued")
+        lists[id.slot] = (id, list)
         arrivals += 1
-        turns.set(slot, Turn(keysLeft: list.keysLeft, arrival: arrivals))
-        if let deadline { deadlines.set(slot, deadline) }
+        turns.set(id.slot, Turn(keysLeft: list.keysLeft, arrival: arrivals))
     }
 
-    private mutating func remove(_ slot: Int) {
-        guard let list = slots[slot].take() else { preconditionFailure("a queue names the free slot \(slot)") }
-        slotOfRequest[list.waiter.address] = nil
-        freeSlots.append(slot)
-        turns.remove(slot)
-        deadlines.remove(slot)
+    /// Stops building the list of keys for a request.
+    mutating func remove(_ id: PendingID) {
+        lists[id.slot] = nil
+        turns.remove(id.slot)
         if turns.isEmpty { self = LeaseKeyLists() }
     }
 
+    /// Continues the lists with the fewest keys left, and answers those that are finished.
     mutating func step(_ context: MemberContext) {
-        while let (slot, deadline) = deadlines.first, deadline <= context.now, let list = slots[slot] {
-            context.responses.refuse(list.waiter.address, .timeout)
-            remove(slot)
-        }
         var left: Int = context.configuration.applySlice
-        while left > 0, let (slot, turn) = turns.first, let list = slots[slot] {
-            deadlines.remove(slot)
+        while left > 0, let (slot, turn) = turns.first, let (id, list) = lists[slot] {
+            // A list on which work has resumed is always finished.
+            context.pending.liftDeadline(of: id)
             do throws(EtcdError) {
                 guard try Self.extend(list, &left, context) else {
                     return turns.set(slot, Turn(keysLeft: list.keysLeft, arrival: turn.arrival))
                 }
-                context.responses.answer(list.waiter.address, taking: list.message)
+                if let request = context.resume(id) { context.responses.answer(request.address, taking: list.message) }
             } catch {
-                context.responses.refuse(list.waiter.address, error)
+                context.refuse(id, error)
             }
-            remove(slot)
+            remove(id)
         }
     }
 
@@ -118,22 +110,10 @@ struct LeaseKeyLists {
             left -= 1 + key.count >> 10
         }
         list.keysLeft -= keys.count
-        if list.checksRights {
-            try context.applier.auth.checkRead(ofKeys: keys, context.applier.auth.renewed(list.waiter.identity))
+        if let reader = list.reader {
+            try context.applier.auth.checkRead(ofKeys: keys, context.applier.auth.renewed(reader))
         }
         for key in keys { Wire.appendBytesField(5, key, to: &list.message) }
-        return left > 0 || list.waiter.request.responseLimit.map { list.message.count > $0 } ?? false
-    }
-
-    /// Stops building the list of keys for a request, and returns false if none is being built.
-    mutating func cancel(_ address: RequestToken) -> Bool {
-        guard let slot = slotOfRequest[address] else { return false }
-        remove(slot)
-        return true
-    }
-
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for case let list? in slots { context.responses.refuse(list.waiter.address, error) }
-        self = LeaseKeyLists()
+        return left > 0 || list.responseLimit.map { list.message.count > $0 } ?? false
     }
 }

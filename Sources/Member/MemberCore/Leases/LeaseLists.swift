@@ -10,9 +10,8 @@ internal import Platform
 /// Clients that arrive meanwhile share the next list.
 struct LeaseLists {
     private struct Client {
-        let address: RequestToken
-        var caller: Caller?
-        let deadline: Instant
+        let id: PendingID
+        let identity: ClientIdentity?
     }
 
     private struct End: Comparable {
@@ -34,16 +33,16 @@ struct LeaseLists {
     }
 
     private var list: List?
-    private var waiting: [Client] = []
-    /// The clients that still wait for a list of leases. A queued client that is not in this set has cancelled or been
-    /// answered, and is skipped.
-    private var pending: Set<RequestToken> = []
+    /// The clients that share the next list.
+    private var waiting: [PendingID] = []
 
     @inline(__always) var isEmpty: Bool { list == nil && waiting.isEmpty }
 
-    mutating func accept(_ address: RequestToken, of caller: Caller?, until deadline: Instant) {
-        waiting.append(Client(address: address, caller: caller, deadline: deadline))
-        pending.insert(address)
+    mutating func accept(
+        _ address: RequestToken, of caller: Caller?, until deadline: Instant, _ context: MemberContext
+    ) {
+        let request = PendingRequest(address, .nextLeaseList, until: deadline, body: .leases, caller: caller)
+        waiting.append(context.pending.insert(request))
     }
 
     /// Runs one step of building the list of all leases. The list is ordered by expiry on the leader, and by ID on
@@ -64,34 +63,28 @@ struct LeaseLists {
                 let number: UInt64 = UInt64(bitPattern: id.rawValue)
                 Wire.appendBytesHeader(2, count: 1 + Wire.varintSize(number), to: &list.message)
                 Wire.appendVarintField(1, number, to: &list.message)
-            } else if let client = list.clients.popLast(), pending.remove(client.address) != nil {
+            } else if let client = list.clients.popLast(), let request = context.resume(client.id) {
                 left -= list.message.count >> 10
-                context.responses.answer(client.address, with: list.message[...])
+                context.responses.answer(request.address, with: list.message[...])
             }
         }
-        if !list.clients.isEmpty, !pending.isEmpty { self.list = list }
+        if !list.clients.isEmpty { self.list = list }
     }
 
-    /// Begins a list of all leases for the waiting clients. It shows a newer state than they were authorized against,
-    /// so their rights are checked again.
+    /// Begins a list of all leases for the waiting clients. From then on they have no deadline.
     private mutating func begin(_ context: MemberContext) -> List {
         var list: List = List(
             clients: [], users: [], begun: context.now, unsorted: context.applier.store.leasesByID.keys.makeIterator())
         context.currentHeader.append(to: &list.message)
-        for var client in exchange(&waiting, with: []) where pending.contains(client.address) {
-            do throws(EtcdError) {
-                guard context.now < client.deadline else { throw .timeout }
-                if let caller = client.caller, context.applier.auth.isEnabled {
-                    let identity: ClientIdentity = try context.renewedIdentity(of: caller)
-                    try context.authorize(.leases, identity)
-                    client.caller?.identity = identity
-                    let isRoot: Bool = (try? context.applier.auth.checkAdministrator(identity)) != nil
-                    if !isRoot, !list.users.contains(identity) { list.users.append(identity) }
-                }
-                list.clients.append(client)
-            } catch {
-                refuse(client, error, context)
+        for id in exchange(&waiting, with: []) {
+            guard let request = context.resume(id) else { continue }
+            let identity: ClientIdentity? = context.applier.auth.isEnabled ? request.caller?.identity : nil
+            if let identity {
+                let isRoot: Bool = (try? context.applier.auth.checkAdministrator(identity)) != nil
+                if !isRoot, !list.users.contains(identity) { list.users.append(identity) }
             }
+            let client = context.pending.insert(PendingRequest(request.address, .leaseList))
+            list.clients.append(Client(id: client, identity: identity))
         }
         return list
     }
@@ -108,30 +101,17 @@ struct LeaseLists {
                 try context.checkKeys(of: id, onlyReads: true, context.applier.auth.renewed(user))
             } catch {
                 list.users.removeAll { $0 == user }
-                list.clients.removeAll { client in
-                    if client.caller?.identity == user { refuse(client, error, context) }
-                    return client.caller?.identity == user
-                }
+                for client in list.clients where client.identity == user { context.refuse(client.id, error) }
+                list.clients.removeAll { $0.identity == user }
             }
         }
         return users.count + context.applier.store.checkedLeaseKeys - before
     }
 
-    /// Cancels a client's request for the list of leases, and returns false if no such request is waiting.
-    mutating func cancel(_ address: RequestToken) -> Bool {
-        guard pending.remove(address) != nil else { return false }
-        if pending.isEmpty {
-            list = nil
-            waiting = []
-        }
-        return true
-    }
-
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for client in (list.take()?.clients ?? []) + exchange(&waiting, with: []) { refuse(client, error, context) }
-    }
-
-    private mutating func refuse(_ client: Client, _ error: EtcdError, _ context: MemberContext) {
-        if pending.remove(client.address) != nil { context.responses.refuse(client.address, error) }
+    /// Drops the clients whose requests have ended, and the list if no client is left for it.
+    mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        waiting.removeAll { !isWaiting($0) }
+        list?.clients.removeAll { !isWaiting($0.id) }
+        if list?.clients.isEmpty == true { list = nil }
     }
 }

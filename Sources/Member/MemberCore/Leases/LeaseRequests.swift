@@ -1,5 +1,5 @@
 public import Base
-package import MartletAuth
+internal import MartletAuth
 public import MartletEtcdProto
 internal import MartletMVCC
 package import Platform
@@ -102,60 +102,65 @@ public struct ForwardedLeaseRequest: Sendable, Equatable {
     }
 }
 
-/// A client that waits for the response to a lease request.
-package struct LeaseWaiter: Sendable, Equatable {
-    public var request: LeaseRequest
-    package var address: RequestToken
-    package var deadline: Instant
-    package var identity: ClientIdentity
+/// A client's lease request that the member is working on. While it waits, it is a ``PendingRequest``.
+struct LeaseWaiter {
+    var request: LeaseRequest
+    var address: RequestToken
+    var deadline: Instant
+    var identity: ClientIdentity
     /// This member's revision when it forwarded the request.
     var forwardedAt: Int64?
+
+    /// Returns the request in the form in which it waits in `stage`.
+    func pending(_ stage: PendingRequest.Stage) -> PendingRequest {
+        let caller = Caller(credentials: .none, identity: identity)
+        return PendingRequest(address, stage, until: deadline, body: .lease(request), caller: caller)
+    }
+}
+
+extension LeaseWaiter {
+    /// Continues a lease request that has waited.
+    init(_ pending: PendingRequest) {
+        guard case .lease(let request)? = pending.body, let identity = pending.caller?.identity else {
+            preconditionFailure("the request in \(pending.stage) concerns no lease")
+        }
+        self.init(request: request, address: pending.address, deadline: pending.deadline, identity: identity)
+        if case .forwardedLeaseRequest(_, let revision) = pending.stage { forwardedAt = revision }
+    }
 }
 
 /// Holds the renewals of leases that have expired. They are answered once the lease's revocation has been applied,
 /// because only then is the lease certainly gone.
 struct RenewalsOfExpiredLeases {
-    private var byLease: [LeaseID: [LeaseWaiter]] = [:]
+    private var byLease: [LeaseID: [PendingID]] = [:]
 
-    mutating func append(_ waiter: LeaseWaiter) {
-        assert(waiter.request.kind == .keepAlive, "only a renewal depends on whether the lease is revoked")
-        byLease[waiter.request.lease, default: []].append(waiter)
-    }
+    mutating func append(_ renewal: PendingID, of lease: LeaseID) { byLease[lease, default: []].append(renewal) }
 
-    mutating func remove(_ lease: LeaseID) -> [LeaseWaiter] {
+    mutating func remove(_ lease: LeaseID) -> [PendingID] {
         byLease.isEmpty ? [] : byLease.removeValue(forKey: lease) ?? []
     }
 
     /// Removes and returns all waiting renewals, ordered by lease.
-    mutating func removeAll() -> [LeaseWaiter] {
+    mutating func removeAll() -> [PendingID] {
         defer { byLease = [:] }
         return byLease.keys.sorted().flatMap { byLease[$0] ?? [] }
     }
 
-    /// Removes and returns the renewals whose deadline has passed, ordered by lease. Takes O(waiting).
-    mutating func removeExpired(at now: Instant) -> [LeaseWaiter] {
-        var expired: [LeaseWaiter] = []
-        for lease in byLease.keys.sorted() {
-            guard let waiters = byLease[lease], waiters.contains(where: { $0.deadline <= now }) else { continue }
-            expired += waiters.filter { $0.deadline <= now }
-            let rest = waiters.filter { $0.deadline > now }
-            byLease[lease] = rest.isEmpty ? nil : rest
-        }
-        return expired
+    /// Drops the renewals that have ended. Takes O(waiting).
+    mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        if byLease.isEmpty { return }
+        byLease = byLease.mapValues { $0.filter(isWaiting) }.filter { !$0.value.isEmpty }
     }
 }
 
 /// The lease requests that this member forwards to the leader for its clients. They are keyed by numbers that increase
 /// in arrival order.
 struct ForwardedLeaseRequests {
-    private var byNumber: [UInt64: (waiter: LeaseWaiter, isSent: Bool)] = [:]
+    private var byNumber: [UInt64: (id: PendingID, isSent: Bool)] = [:]
 
-    var count: Int { byNumber.count }
-
-    mutating func insert(_ number: UInt64, _ waiter: LeaseWaiter) {
+    mutating func insert(_ number: UInt64, _ id: PendingID) {
         assert(byNumber[number] == nil, "the request with number \(number) would never be answered")
-        assert(!waiter.request.isForwarded, "another member's request is forwarded again")
-        byNumber[number] = (waiter, false)
+        byNumber[number] = (id, false)
     }
 
     /// Records that the network has accepted the request, and will report a response or a failure.
@@ -171,23 +176,17 @@ struct ForwardedLeaseRequests {
     }
 
     @discardableResult
-    mutating func remove(_ number: UInt64) -> LeaseWaiter? { byNumber.removeValue(forKey: number)?.waiter }
+    mutating func remove(_ number: UInt64) -> PendingID? { byNumber.removeValue(forKey: number)?.id }
 
     /// The requests that have to be sent or resent, in arrival order. Takes O(n log n).
-    var waiting: [(number: UInt64, waiter: LeaseWaiter)] {
+    var unsent: [(number: UInt64, id: PendingID)] {
         if byNumber.isEmpty { return [] }
-        return byNumber.filter { !$0.value.isSent }.sorted { $0.key < $1.key }.map { ($0.key, $0.value.waiter) }
+        return byNumber.filter { !$0.value.isSent }.sorted { $0.key < $1.key }.map { ($0.key, $0.value.id) }
     }
 
-    mutating func removeExpired(at now: Instant) -> [LeaseWaiter] {
-        if byNumber.isEmpty { return [] }
-        let due = byNumber.filter { $0.value.waiter.deadline <= now }.sorted { $0.key < $1.key }
-        for (number, _) in due { byNumber[number] = nil }
-        return due.map(\.value.waiter)
-    }
-
-    mutating func removeAll() -> [LeaseWaiter] {
+    /// Removes and returns all requests, in arrival order.
+    mutating func removeAll() -> [PendingID] {
         defer { byNumber = [:] }
-        return byNumber.sorted { $0.key < $1.key }.map(\.value.waiter)
+        return byNumber.values.map(\.id).sorted()
     }
 }

@@ -13,9 +13,9 @@ internal import RaftCore
 struct Leases {
     private var lessor: Lessor
     private var renewalsOfExpired = RenewalsOfExpiredLeases()
-    private var forwarded = ForwardedLeaseRequests()
+    var forwarded: ForwardedLeaseRequests = ForwardedLeaseRequests()
     var lists: LeaseLists = LeaseLists()
-    private var keyLists: LeaseKeyLists = LeaseKeyLists()
+    var keyLists: LeaseKeyLists = LeaseKeyLists()
 
     init(_ configuration: MemberConfiguration) {
         var settings = LessorSettings(
@@ -30,7 +30,7 @@ struct Leases {
     mutating func leadershipChanged(_ context: MemberContext) {
         // Forward all pending requests again, because a former leader that hangs neither answers nor fails. They get
         // new numbers, so its late responses are ignored.
-        for waiter in forwarded.removeAll() { forward(waiter, context) }
+        for waiter in resume(forwarded.removeAll(), context) { forward(waiter, context) }
         followLeadership(context)
     }
 
@@ -45,7 +45,7 @@ struct Leases {
         } else {
             if context.configuration.has(.revokeAsFormerLeader) { return }
             lessor.demote()
-            for waiter in renewalsOfExpired.removeAll() { forward(waiter, context) }
+            for waiter in resume(renewalsOfExpired.removeAll(), context) { forward(waiter, context) }
         }
         assert(lessor.isConsistent, "a lease would expire at a wrong time")
     }
@@ -84,7 +84,7 @@ struct Leases {
             assert(context.applier.store.lease(id) == nil, "lease \(id) is still in the store")
             context.metrics.leases.revoked += 1
             lessor.revoked(id)
-            for waiter in renewalsOfExpired.remove(id) { answer(waiter, .notFound, context) }
+            for waiter in resume(renewalsOfExpired.remove(id), context) { answer(waiter, .notFound, context) }
         case .checkpointed(let checkpoints):
             for checkpoint in checkpoints { lessor.checkpointed(checkpoint, at: context.now) }
         }
@@ -150,15 +150,15 @@ struct Leases {
         if !keyLists.isEmpty { keyLists.step(context) }
     }
 
-    /// Cancels a list of leases or of a lease's keys, and returns false if none is being built for this request.
-    mutating func cancelList(for address: RequestToken) -> Bool { keyLists.cancel(address) || lists.cancel(address) }
-
-    mutating func refuseLists(_ error: EtcdError, _ context: MemberContext) {
-        lists.refuseAll(error, context)
-        keyLists.refuseAll(error, context)
+    mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        renewalsOfExpired.keep(where: isWaiting)
+        lists.keep(where: isWaiting)
     }
 
-    var forwardedCount: Int { forwarded.count }
+    /// Ends the wait of these lease requests, and returns those that continue.
+    private func resume(_ ids: [PendingID], _ context: MemberContext) -> [LeaseWaiter] {
+        ids.compactMap { context.resume($0).map(LeaseWaiter.init) }
+    }
 
     /// Forwards a client's request to the leader, or to the next one if there is none.
     mutating func accept(_ waiter: LeaseWaiter, _ context: MemberContext) throws(EtcdError) {
@@ -200,7 +200,7 @@ struct Leases {
         switch lessor.renew(id, at: context.now) {
         case .notPrimary: forward(waiter, context)
         case .notFound: answer(waiter, .notFound, context)
-        case .ended: renewalsOfExpired.append(waiter)
+        case .ended: renewalsOfExpired.append(context.pending.insert(waiter.pending(.leaseRevocation)), of: id)
         case .checkpointed:
             lessor.extend(id, at: context.now)
             let message = InternalRequestEncoder.leaseCheckpoint([LeaseCheckpoint(id: id, remaining: 0)])
@@ -209,8 +209,7 @@ struct Leases {
             guard let number = context.proposeAsLeader([(.leaseCheckpoint, message)])?.first else {
                 return forward(waiter, context)
             }
-            context.proposals.awaitingApply.insert(
-                number, .renewal(waiter), since: context.now, deadline: waiter.deadline)
+            context.awaitApply(waiter.pending(.leaseCheckpoint(proposal: number, since: context.now)))
         case .renewed(let seconds):
             context.metrics.leases.renewed += 1
             answer(waiter, .alive(seconds), context)
@@ -247,9 +246,9 @@ struct Leases {
     mutating func forward(_ waiter: LeaseWaiter, _ context: MemberContext) {
         if waiter.request.isForwarded { return context.responses.refuse(waiter.address, .notPrimaryLessor) }
         let number = context.ids.next()
-        var waiter = waiter
-        waiter.forwardedAt = context.applier.store.currentRevision
-        forwarded.insert(number, waiter)
+        let request = waiter.pending(
+            .forwardedLeaseRequest(number: number, revision: context.applier.store.currentRevision))
+        forwarded.insert(number, context.pending.insert(request))
         send(waiter, number, context)
     }
 
@@ -268,8 +267,11 @@ struct Leases {
         _ number: UInt64, _ answer: LeaseResponse?, _ rounds: inout ReadRounds, _ context: MemberContext
     ) {
         guard let answer else { return forwarded.markFailed(number) }
-        guard let waiter = forwarded.remove(number) else { return }
-        if let read = context.pendingCheck(of: answer, for: waiter) { return rounds.enqueue(read) }
+        guard let id = forwarded.remove(number), let request = context.resume(id) else { return }
+        let waiter = LeaseWaiter(request)
+        if context.applier.auth.isEnabled, case .timeToLive(_, _, let keys) = answer, !keys.isEmpty {
+            return rounds.enqueue(waiter.pending(.rightsToLeaseKeys(answer)), context)
+        }
         pass(answer, to: waiter, context)
     }
 
@@ -283,34 +285,17 @@ struct Leases {
             checksRights: context.applier.auth.isEnabled, context)
     }
 
-    /// Refuses the lease requests that have timed out, and resends those that have not reached a leader.
+    /// Resends the lease requests that have not reached a leader.
     /// - Returns: The requests that this member answers itself, because it is now the leader.
     mutating func retry(_ context: MemberContext) -> [LeaseWaiter] {
         assert(
             lessor.isPrimary == (context.node.isLeader && context.hasAppliedOwnTerm) || context.failure != nil
                 || context.configuration.has(.revokeAsFormerLeader),
             "the leases' time does not follow leadership")
-        for waiter in renewalsOfExpired.removeExpired(at: context.now) + forwarded.removeExpired(at: context.now) {
-            context.responses.refuse(waiter.address, context.hasLeader ? .timeout : .noLeader)
+        if context.node.isLeader { return resume(forwarded.unsent.compactMap { forwarded.remove($0.number) }, context) }
+        for (number, id) in forwarded.unsent {
+            if let request = context.pending[id] { send(LeaseWaiter(request), number, context) }
         }
-        var own: [LeaseWaiter] = []
-        for (number, waiter) in forwarded.waiting {
-            if context.node.isLeader {
-                forwarded.remove(number)
-                own.append(waiter)
-            } else {
-                send(waiter, number, context)
-            }
-        }
-        return own
-    }
-
-    /// Removes and returns all waiting requests.
-    mutating func removeWaiters() -> [LeaseWaiter] { renewalsOfExpired.removeAll() + forwarded.removeAll() }
-}
-
-extension LeaseWaiter {
-    init(_ request: LeaseRequest, _ read: LinearizableReads.Read) {
-        self.init(request: request, address: read.address, deadline: read.deadline, identity: read.identity)
+        return []
     }
 }

@@ -92,71 +92,50 @@ extension Member {
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
-        guard applied.requestID != 0, let (waiter, since) = context.proposals.awaitingApply.take(applied.requestID)
-        else {
-            return true
-        }
-        if let reads = applied.reads {
-            // The transaction's remaining reads get a new deadline, because the request timeout covers only the wait
-            // for the quorum. A client that gives up cancels them.
-            finish(reads, for: waiter, until: context.latestEndOfRead)
-        } else if case .client(let address) = waiter {
-            answer(applied, address)
-            // The response to a physical compaction is sent later, and without the timing of its log entry.
-            if !applied.waitsForCompaction { reportStages(of: entry.index, since: since, to: address) }
-        } else {
-            complete(waiter, applied)
+        if let request = context.resume(proposal: applied.requestID, type: .normal) {
+            complete(request, applied, at: entry.index)
+        } else if let proposal = context.proposals.awaitingApply.removeOwn(applied.requestID) {
+            if proposal == .alarm { space.proposalEnded() } else { versions.applied(proposal, context) }
         }
         return true
     }
 
-    /// Performs the reads of a transaction whose changes have been applied, and answers its client.
-    private func finish(_ reads: ReadRun, for waiter: RequestsAwaitingApply.Waiter, until deadline: Instant) {
-        switch waiter {
-        case .client(let address): ranges.finish(reads, for: address, until: deadline, context)
-        case .nestedTxn(let address): ranges.finish(reads, for: address, until: deadline, isNested: true, context)
-        case .membership, .renewal, .downgrade, .own: preconditionFailure("\(waiter) waits for no transaction")
+    /// Continues the request of a client whose entry has been applied.
+    private func complete(_ request: PendingRequest, _ applied: AppliedEntry, at index: LogIndex) {
+        let address = request.address
+        switch request.stage {
+        case .write(_, let since, let isNested):
+            if let reads = applied.reads {
+                // The transaction's remaining reads get a new deadline, because the request timeout covers only the
+                // wait for the quorum. A client that gives up cancels them.
+                return ranges.finish(reads, for: address, until: context.latestEndOfRead, isNested: isNested, context)
+            }
+            answer(applied, address, isNested: isNested)
+            // The response to a physical compaction is sent later, and without the timing of its log entry.
+            if !isNested, !applied.waitsForCompaction { reportStages(of: index, since: since, to: address) }
+        case .leaseCheckpoint: leases.answer(LeaseWaiter(request), context)
+        case .downgrade:
+            if case .failure(let error) = applied.outcome { return context.refuse(request, error) }
+            versions.answerDowngrade(to: address, context)
+        default: preconditionFailure("request \(applied.requestID) waits in \(request.stage), not for a command")
         }
     }
 
     /// Answers the client whose write has been applied. The response to a physical compaction is held until the history
     /// is gone from the backend file.
-    private func answer(_ applied: AppliedEntry, _ address: RequestToken) {
+    private func answer(_ applied: AppliedEntry, _ address: RequestToken, isNested: Bool) {
         assert(applied.reads == nil, "the response lacks the reads that are left")
         switch applied.outcome {
         case .response(let range):
-            if applied.waitsForCompaction {
+            if isNested {
+                context.responses.answer(address, taking: NestedTxn.innerResponse(of: context.scratch[range]))
+            } else if applied.waitsForCompaction {
                 compaction.applied(answering: address, with: Array(context.scratch[range]), context)
             } else {
                 context.responses.answer(address, with: context.scratch[range])
             }
         case .failure(let error): context.responses.refuse(address, error)
         case .none: context.responses.answer(address, with: [])
-        }
-    }
-
-    /// Completes the request that waited for an applied entry. Ordinary client writes are handled by `answer` instead.
-    private func complete(_ waiter: RequestsAwaitingApply.Waiter, _ applied: AppliedEntry) {
-        switch waiter {
-        case .client: preconditionFailure("answered before")
-        case .nestedTxn(let address):
-            assert(applied.reads == nil, "the response lacks the reads that are left")
-            switch applied.outcome {
-            case .response(let range):
-                context.responses.answer(address, taking: NestedTxn.innerResponse(of: context.scratch[range]))
-            case .failure(let error): context.responses.refuse(address, error)
-            case .none: context.responses.answer(address, with: [])
-            }
-        case .membership: preconditionFailure("request \(applied.requestID) was a change of the membership")
-        case .renewal(let waiter): leases.answer(waiter, context)
-        case .downgrade(let address):
-            if case .failure(let error) = applied.outcome {
-                context.responses.refuse(address, error)
-            } else {
-                versions.answerDowngrade(to: address, context)
-            }
-        case .own(.alarm): space.proposalEnded()
-        case .own(let proposal): versions.applied(proposal, context)
         }
     }
 

@@ -31,8 +31,8 @@ struct Proposals {
         ids.append(id)
     }
 
-    /// The IDs of the queued entries. O(queued).
-    var queuedIDs: Set<UInt64> { Set(ids) }
+    /// Returns whether an entry that was queued is still waiting for a leader. This relies on request IDs increasing.
+    func isQueued(_ id: UInt64) -> Bool { ids.first.map { $0 <= id } ?? false }
 
     /// Hands all queued entries to `propose` in one step. They stay queued while there is no leader, until their
     /// deadlines pass.
@@ -59,11 +59,11 @@ struct Proposals {
         lastSubmitted = nil
     }
 
-    /// Shortens the deadlines of the client writes that raft accepted before `term`. Each write is shortened only once.
-    /// This relies on request IDs increasing.
-    mutating func limit(before term: Term, to deadline: Instant) {
+    /// Returns the ID of the last request that raft accepted before `term`, or nil if there is none or it was returned
+    /// before.
+    mutating func takeLastRequest(before term: Term) -> UInt64? {
         noteTerm(term)
-        if let last = lastOfFormerTerms.take() { awaitingApply.limitClients(through: last, to: deadline) }
+        return lastOfFormerTerms.take()
     }
 
     private mutating func removeAll() {
@@ -74,7 +74,7 @@ struct Proposals {
     /// Drops queued entries whose requests have ended. O(queued).
     mutating func dropAbandoned() {
         guard !entries.isEmpty else { return }
-        assert(queuedIDs.count == entries.count, "two queued entries have the same ID")
+        assert(Set(ids).count == entries.count, "two queued entries have the same ID")
         let kept = entries.indices.filter { awaitingApply.contains(ids[$0]) }
         guard kept.count < entries.count else { return }
         entries = kept.map { entries[$0] }
@@ -104,7 +104,27 @@ extension MemberContext {
         guard hasLeader, hasAppliedOwnTerm, node.applied == node.committed, health.handedOverTerm != node.term else {
             return
         }
-        proposals.limit(before: node.term, to: now + configuration.electionTimeout / 2)
+        guard let last = proposals.takeLastRequest(before: node.term) else { return }
+        pending.limitDeadlines(to: now + configuration.electionTimeout / 2) { stage in
+            // This comparison relies on request IDs increasing.
+            if case .write(let id, _, _) = stage { id <= last } else { false }
+        }
+    }
+
+    /// Lets a client wait until the entry that the request's stage names is applied.
+    func awaitApply(_ request: consuming PendingRequest) {
+        guard let id = request.stage.proposal else { preconditionFailure("the request waits for no entry") }
+        proposals.awaitingApply.insert(id, client: pending.insert(request))
+    }
+
+    /// Ends the wait for the entry with this request ID and type, and returns the request if a client still waited.
+    func resume(proposal id: UInt64, type: EntryType) -> PendingRequest? {
+        guard let client = proposals.awaitingApply.removeClient(id), let request = resume(client) else { return nil }
+        let awaitedType: EntryType = if case .membershipChange = request.stage { .confChange } else { .normal }
+        if awaitedType == type { return request }
+        // The entry is another member's, whose request ID happens to equal one of this member's.
+        awaitApply(request)
+        return nil
     }
 
     /// Queues an entry that the member proposes itself.
@@ -113,7 +133,7 @@ extension MemberContext {
         assert(deadline > now, "a proposal of the member has expired before it is made")
         let id = ids.next()
         proposals.queue(entry(id), id)
-        proposals.awaitingApply.insert(id, .own(own), since: now, deadline: deadline)
+        proposals.awaitingApply.insert(id, own: own, until: deadline)
     }
 
     /// Proposes entries that only a leader may propose. They are never queued or forwarded.

@@ -1,37 +1,9 @@
-package import Base
-internal import MartletEtcdProto
-package import Platform
+internal import Platform
 
-/// Proposals that wait to be applied, by request ID.
-package struct RequestsAwaitingApply {
-    /// The client or internal task that waits for a proposal to be applied.
-    package enum Waiter: Sendable {
-        case client(RequestToken)
-        /// A client whose transaction was proposed inside another one (`NestedTxn`).
-        case nestedTxn(RequestToken)
-        /// A client that waits for a change of the membership.
-        case membership(RequestToken, MembershipAnswer)
-        /// A lease renewal that waits for a lease checkpoint entry, which resets the remaining TTL stored for the
-        /// lease.
-        case renewal(LeaseWaiter)
-        /// A client that has started or cancelled a downgrade.
-        case downgrade(RequestToken)
-        /// The member's own proposal: its attributes, an alarm, the cluster version.
-        case own(OwnProposal)
-    }
-
-    /// The kind of response that a client gets when its membership change has been applied.
-    package enum MembershipAnswer: Sendable, Equatable {
-        /// The response has the member list and the new member.
-        case added(MemberID)
-        /// The response has only the member list.
-        case changed
-        /// The response has the member list, in which a learner has become a voter.
-        case promoted
-    }
-
+/// Finds who waits for an entry to be applied, by the entry's request ID: a client, or the member itself.
+struct RequestsAwaitingApply {
     /// Proposals of the member that no client has requested.
-    package enum OwnProposal: Sendable, Equatable {
+    enum OwnProposal: Sendable, Equatable {
         case publish
         case clusterVersion
         case downgradeEnd
@@ -40,87 +12,34 @@ package struct RequestsAwaitingApply {
         case corruptAlarm
     }
 
-    private struct Pending {
-        var waiter: Waiter
-        var since: Instant
-        var deadline: Instant
-    }
+    private var clients: [UInt64: PendingID] = [:]
+    private var own: [UInt64: (proposal: OwnProposal, deadline: Instant)] = [:]
 
-    /// A request that has exceeded its deadline.
-    package struct Expired {
-        package var id: UInt64
-        package var waiter: Waiter
-        /// The time at which the request arrived.
-        package var since: Instant
-    }
+    var count: Int { clients.count + own.count }
 
-    private var byID: [UInt64: Pending] = [:]
-    /// No pending request has a deadline before this time.
-    private var earliestDeadline = Instant(nanoseconds: .max)
+    func contains(_ id: UInt64) -> Bool { clients[id] != nil || own[id] != nil }
 
-    package init() {}
+    func client(_ id: UInt64) -> PendingID? { clients[id] }
 
-    package var count: Int { byID.count }
-
-    package mutating func insert(_ id: UInt64, _ waiter: Waiter, since: Instant, deadline: Instant) {
+    mutating func insert(_ id: UInt64, client: PendingID) {
         assert(id != 0, "an entry without an ID ends no request")
-        assert(byID[id] == nil, "two clients wait for request \(id): one would get no response")
-        byID[id] = Pending(waiter: waiter, since: since, deadline: deadline)
-        if deadline < earliestDeadline { earliestDeadline = deadline }
+        assert(!contains(id), "two clients wait for request \(id): one would get no response")
+        clients[id] = client
     }
 
-    package func contains(_ id: UInt64) -> Bool { byID[id] != nil }
-
-    package mutating func remove(_ id: UInt64) -> Waiter? { byID.removeValue(forKey: id)?.waiter }
-
-    /// Removes a pending request, and returns its waiter and its arrival time.
-    package mutating func take(_ id: UInt64) -> (waiter: Waiter, since: Instant)? {
-        byID.removeValue(forKey: id).map { ($0.waiter, $0.since) }
+    mutating func insert(_ id: UInt64, own proposal: OwnProposal, until deadline: Instant) {
+        assert(id != 0, "an entry without an ID ends no request")
+        own[id] = (proposal, deadline)
     }
 
-    /// Shortens the deadlines of clients that wait for writes with request IDs up to `last`. Takes O(pending).
-    mutating func limitClients(through last: UInt64, to deadline: Instant) {
-        for (id, pending) in byID.filter({ $0.key <= last && $0.value.deadline > deadline }) {
-            switch pending.waiter {
-            case .client, .nestedTxn:
-                byID[id]?.deadline = deadline
-                earliestDeadline = min(earliestDeadline, deadline)
-            case .membership, .renewal, .downgrade, .own: break
-            }
-        }
-    }
+    @discardableResult
+    mutating func removeClient(_ id: UInt64) -> PendingID? { clients.removeValue(forKey: id) }
 
-    /// Removes and returns the expired requests, in the order of their IDs. Takes O(1) while none has expired, and
-    /// otherwise O(pending).
-    package mutating func removeExpired(at now: Instant) -> [Expired] {
-        guard earliestDeadline <= now else {
-            assert(byID.values.allSatisfy { $0.deadline > now }, "an expired request is not noticed")
-            return []
-        }
-        let due = byID.filter { $0.value.deadline <= now }.sorted { $0.key < $1.key }
-        for (id, _) in due { byID[id] = nil }
-        earliestDeadline = byID.values.reduce(Instant(nanoseconds: .max)) { min($0, $1.deadline) }
-        return due.map { Expired(id: $0.key, waiter: $0.value.waiter, since: $0.value.since) }
-    }
+    mutating func removeOwn(_ id: UInt64) -> OwnProposal? { own.removeValue(forKey: id)?.proposal }
 
-    /// Removes and returns all clients that wait for changes of the data, in the order of the IDs.
-    package mutating func removeClients() -> [RequestToken] {
-        let waiting = byID.sorted { $0.key < $1.key }
-        return waiting.compactMap { id, pending in
-            let address: RequestToken
-            switch pending.waiter {
-            case .client(let client), .nestedTxn(let client): address = client
-            case .renewal(let waiter): address = waiter.address
-            case .membership, .downgrade, .own: return nil
-            }
-            byID[id] = nil
-            return address
-        }
-    }
-
-    /// Removes and returns everything, in the order of the IDs.
-    package mutating func removeAll() -> [Waiter] {
-        defer { byID = [:] }
-        return byID.sorted { $0.key < $1.key }.map(\.value.waiter)
+    /// Removes and returns the member's own proposals whose deadline has passed, in the order of their IDs.
+    mutating func removeExpiredOwn(at now: Instant) -> [OwnProposal] {
+        if own.isEmpty { return [] }
+        return own.filter { $0.value.deadline <= now }.keys.sorted().compactMap { removeOwn($0) }
     }
 }

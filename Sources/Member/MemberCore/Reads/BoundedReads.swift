@@ -1,5 +1,4 @@
 internal import Base
-package import MartletAuth
 public import MartletEtcdProto
 public import Platform
 
@@ -44,49 +43,29 @@ extension EtcdError {
 /// Reads with a staleness limit that wait for a read index, because the member's state may be too old. They share read
 /// index requests with the linearizable reads, and can use one that was sent before they arrived.
 package struct BoundedReads {
-    package struct Read: Sendable {
-        package var address: RequestToken
-        package var body: ClientRequest.Body
-        package var identity: ClientIdentity
-        var credentials: ClientCredentials = .none
+    private struct Read {
+        var id: PendingID
         /// The maximum age of the state.
-        package var limit: Duration
-        /// The time at which the read is refused if it still waits.
-        package var deadline: Instant
-
-        package init(
-            address: RequestToken, body: ClientRequest.Body, identity: ClientIdentity = .anonymous, limit: Duration,
-            deadline: Instant
-        ) {
-            self.address = address
-            self.body = body
-            self.identity = identity
-            self.limit = limit
-            self.deadline = deadline
-        }
+        var limit: Duration
+        var deadline: Instant
     }
 
     private var waiting: [Read] = []
-    /// No waiting read has a deadline before this time. The bound may be too early after a read was answered.
-    private var earliestDeadline: Instant?
-    /// No waiting read has a staleness limit below this one. The bound may be too short after a read was answered.
+    /// The shortest staleness limit of a waiting read, or nil if none waits.
     private var shortestLimit: Duration?
+    /// The earliest deadline of a waiting read, or nil if none waits. A limit may be much shorter than a tick, so the
+    /// member wakes at this time.
+    package private(set) var nextDeadline: Instant?
 
     package init() {}
 
     package var count: Int { waiting.count }
-    /// The earliest time at which a read may have to be refused.
-    package var nextDeadline: Instant? { earliestDeadline }
 
-    package mutating func enqueue(_ read: Read) {
-        assert(read.limit > .zero, "a read that allows no age is a linearizable one")
-        waiting.append(read)
-        note(read)
-    }
-
-    private mutating func note(_ read: Read) {
-        earliestDeadline = min(earliestDeadline ?? read.deadline, read.deadline)
-        shortestLimit = min(shortestLimit ?? read.limit, read.limit)
+    package mutating func enqueue(_ id: PendingID, limit: Duration, until deadline: Instant) {
+        assert(limit > .zero, "a read that allows no age is a linearizable one")
+        waiting.append(Read(id: id, limit: limit, deadline: deadline))
+        shortestLimit = min(shortestLimit ?? limit, limit)
+        nextDeadline = min(nextDeadline ?? deadline, deadline)
     }
 
     /// Returns whether a waiting read needs a new read index request.
@@ -98,37 +77,26 @@ package struct BoundedReads {
     }
 
     /// Removes and returns the reads for which the state as of `asOf` is new enough. O(waiting).
-    package mutating func takeReadable(asOf: Instant, at now: Instant) -> [Read] {
+    package mutating func takeReadable(asOf: Instant, at now: Instant) -> [(id: PendingID, age: StateAge)] {
         assert(asOf <= now, "the state is confirmed for a time to come")
-        return take { now - asOf <= $0.limit }
+        return take { now - asOf <= $0.limit }.map { ($0.id, StateAge(asOf: asOf, limit: $0.limit)) }
     }
 
-    /// Removes and returns the reads whose deadline has passed. O(waiting) when there are any, else O(1).
-    package mutating func takeExpired(at now: Instant) -> [Read] {
-        guard let earliestDeadline, earliestDeadline <= now else { return [] }
-        return take { $0.deadline <= now }
+    /// Removes and returns the reads whose deadline has passed. Takes O(waiting) if there are any, and otherwise O(1).
+    package mutating func takeExpired(at now: Instant) -> [PendingID] {
+        guard let nextDeadline, nextDeadline <= now else { return [] }
+        return take { $0.deadline <= now }.map(\.id)
     }
 
-    package mutating func takeAll() -> [Read] { take { _ in true } }
+    /// Drops the reads that have ended. Takes O(waiting).
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { _ = take { !isWaiting($0.id) } }
 
-    private mutating func take(_ isMeant: (Read) -> Bool) -> [Read] {
+    private mutating func take(where isLeaving: (Read) -> Bool) -> [Read] {
         if waiting.isEmpty { return [] }
-        var taken: [Read] = []
-        var kept: [Read] = []
-        for read in waiting { if isMeant(read) { taken.append(read) } else { kept.append(read) } }
-        waiting = kept
-        earliestDeadline = nil
-        shortestLimit = nil
-        for read in kept { note(read) }
-        checkInvariants()
-        return taken
-    }
-
-    /// Checks `earliestDeadline` and `shortestLimit` against the waiting reads. Takes O(waiting), in debug builds only.
-    private func checkInvariants() {
-        assert((earliestDeadline == nil) == waiting.isEmpty, "the member wakes for no read, or for none that waits")
-        assert(
-            waiting.allSatisfy { $0.deadline >= earliestDeadline ?? $0.deadline }, "a read would be refused too late")
-        assert(waiting.allSatisfy { $0.limit >= shortestLimit ?? $0.limit }, "a round would begin too late for a read")
+        let leaving = waiting.filter(isLeaving)
+        waiting.removeAll(where: isLeaving)
+        shortestLimit = waiting.lazy.map(\.limit).min()
+        nextDeadline = waiting.lazy.map(\.deadline).min()
+        return leaving
     }
 }

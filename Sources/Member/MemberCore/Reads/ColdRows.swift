@@ -51,10 +51,10 @@ struct ColdRows {
     func isCold(at now: Instant) -> Bool { now < coldUntil }
 
     /// Returns whether the rows that a read needs next must first be loaded from disk.
-    mutating func mustFetch(for read: @autoclosure () -> AwaitedRead, _ context: MemberContext) -> Bool {
+    mutating func mustFetch(for read: ReadJob, _ context: MemberContext) -> Bool {
         guard context.now >= nextCheck || isCold(at: context.now) else { return false }
         nextCheck = context.now + Self.checkInterval
-        let rows: [Revision] = Self.rows(of: read(), context)
+        let rows: [Revision] = Self.rows(of: read, context)
         let version: StoredVersion = context.applier.backend.committedVersion
         let step: Int = isCold(at: context.now) ? 1 : max(1, (rows.count + Self.sampledRows - 1) / Self.sampledRows)
         let isMissing: Bool = stride(from: 0, to: rows.count, by: step).contains {
@@ -69,11 +69,11 @@ struct ColdRows {
         -> RowFetch?
     {
         if fetch != nil { return nil }
-        let reads: [AwaitedRead] = queue.advance(from: .missing, to: .requested)
+        let reads: [QueuedRead] = queue.advance(from: .missing, to: .requested)
         if reads.isEmpty, scan == nil { return nil }
         fetch = (context.now, WALStallDetector.slow)
         return RowFetch(
-            version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0, context) },
+            version: context.applier.backend.committedVersion, reads: reads.map { Self.rows(of: $0.job, context) },
             scan: scan)
     }
 
@@ -93,7 +93,7 @@ struct ColdRows {
             ["path": context.configuration.backendPath, "stalled-for": "\(stall.inSeconds)s"])
     }
 
-    private static func rows(of read: AwaitedRead, _ context: MemberContext) -> [Revision] {
+    private static func rows(of read: ReadJob, _ context: MemberContext) -> [Revision] {
         var ahead: RowsAhead = RowsAhead(in: context.applier.store, units: sliceUnits)
         switch (read.run, read.body) {
         case (let run?, _): ahead.add(run)

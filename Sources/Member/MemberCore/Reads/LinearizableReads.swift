@@ -1,52 +1,9 @@
 package import Base
-package import MartletAuth
-internal import MartletEtcdProto
 package import Platform
 
 /// Pending linearizable reads: those that wait for a read index, and those that wait until the member has applied their
 /// read index. A *round* is one read index request, and serves every read that arrived before it was sent.
 package struct LinearizableReads {
-    /// A pending read.
-    package struct Read: Sendable {
-        package var address: RequestToken
-        package var body: ClientRequest.Body
-        /// The deadline for getting the read index and applying the entries up to it.
-        package var deadline: Instant
-        /// The deadline for reading the keys once the read index has been applied.
-        package var readLimit: Instant
-        package var identity: ClientIdentity
-        /// Stores `authorizedAt`, with 0 for nil; auth revisions start at 1. An optional would make this struct larger
-        /// than 128 bytes.
-        private let authRevision: UInt64
-        var origin: Origin = .retry
-
-        enum Origin: Sendable {
-            case client(ClientCredentials)
-            /// The read is a lease request that has passed its permission check but did not reach a leader.
-            case retry
-            /// The leader has answered a forwarded lease request. Its response waits here until the client's
-            /// permissions can be checked.
-            indirect case leader(LeaseResponse)
-        }
-
-        /// The revision of users and roles at which the client's permission was checked; nil if it must still be
-        /// checked.
-        package var authorizedAt: UInt64? { authRevision == 0 ? nil : authRevision }
-        var credentials: ClientCredentials? { if case .client(let credentials) = origin { credentials } else { nil } }
-
-        package init(
-            address: RequestToken, body: ClientRequest.Body, deadline: Instant, identity: ClientIdentity = .anonymous,
-            authorizedAt: UInt64? = nil, readLimit: Instant? = nil
-        ) {
-            self.readLimit = readLimit ?? deadline
-            authRevision = authorizedAt ?? 0
-            self.address = address
-            self.body = body
-            self.deadline = deadline
-            self.identity = identity
-        }
-    }
-
     /// If a read index request gets no answer within this time, another is sent. The earlier ones may still be
     /// answered.
     package static let retryInterval: Duration = .milliseconds(500)
@@ -57,15 +14,15 @@ package struct LinearizableReads {
     private struct Round {
         var id: UInt64
         var started: Instant
-        var reads: [Read]
+        var reads: [PendingID]
     }
 
     /// The reads that have arrived since the last read index request was sent.
-    private var queued: [Read] = []
+    private var queued: [PendingID] = []
     /// The unanswered read index requests, oldest first, each with the reads that wait for it.
     private var rounds: [Round] = []
     /// The groups of reads that have their read index and wait for it to be applied, in ascending order of index.
-    private var confirmed: [(index: LogIndex, started: Instant, reads: [Read])] = []
+    private var confirmed: [(index: LogIndex, started: Instant, reads: [PendingID])] = []
     /// The number of read indexes that have arrived since the last call of ``takeConfirmed(where:)``.
     private var unofferedRounds = 0
     /// The send time of the newest read index request whose index has been applied, or nil before the first. The
@@ -80,7 +37,7 @@ package struct LinearizableReads {
         queued.count + rounds.reduce(0) { $0 + $1.reads.count } + confirmed.reduce(0) { $0 + $1.reads.count }
     }
 
-    package mutating func enqueue(_ read: Read) { queued.append(read) }
+    package mutating func enqueue(_ read: PendingID) { queued.append(read) }
 
     /// Whether a read index has arrived that is not applied yet.
     var hasConfirmedRound: Bool { !confirmed.isEmpty }
@@ -103,7 +60,7 @@ package struct LinearizableReads {
         assert(rounds.allSatisfy { $0.id != id }, "the response to an earlier round would confirm this one")
         assert(rounds.last.map { now - $0.started >= Self.retryInterval } ?? true, "the last round is not overdue")
         if !rounds.isEmpty { slowRounds += 1 }
-        var reads: [Read] = []
+        var reads: [PendingID] = []
         reads.append(contentsOf: queued)
         queued.removeAll(keepingCapacity: true)
         rounds.append(Round(id: id, started: now, reads: reads))
@@ -125,9 +82,9 @@ package struct LinearizableReads {
     }
 
     /// Removes and returns the reads that may be answered, now that the member has applied up to `applied`.
-    package mutating func takeReadable(applied: LogIndex) -> [Read] {
+    package mutating func takeReadable(applied: LogIndex) -> [PendingID] {
         guard let first = confirmed.first, first.index <= applied else { return [] }
-        var readable: [Read] = []
+        var readable: [PendingID] = []
         while let next = confirmed.first, next.index <= applied {
             readable.append(contentsOf: next.reads)
             assert(stateAsOf.map { $0 <= next.started } ?? true, "the state would become older")
@@ -141,8 +98,8 @@ package struct LinearizableReads {
     /// Removes and returns the reads that `isTaken` selects among those that have their read index. It is meant for
     /// reads that need only a confirmed leader, and not the entries up to that index. Each read is passed to `isTaken`
     /// in only one call.
-    package mutating func takeConfirmed(where isTaken: (Read) -> Bool) -> [Read] {
-        var taken: [Read] = []
+    package mutating func takeConfirmed(where isTaken: (PendingID) -> Bool) -> [PendingID] {
+        var taken: [PendingID] = []
         for i in confirmed.indices.suffix(unofferedRounds) {
             taken += confirmed[i].reads.filter(isTaken)
             if !taken.isEmpty { confirmed[i].reads.removeAll(where: isTaken) }
@@ -151,31 +108,18 @@ package struct LinearizableReads {
         return taken
     }
 
-    /// Removes and returns every read that has no read index yet, because the leader has changed or the member stops.
-    package mutating func takeUnconfirmed() -> [Read] {
+    /// Removes and returns every read that has no read index yet, because the leader has changed.
+    package mutating func takeUnconfirmed() -> [PendingID] {
         let reads = rounds.flatMap(\.reads) + queued
         rounds = []
         queued = []
         return reads
     }
 
-    /// Removes and returns every pending read, whether or not it has its read index.
-    package mutating func takeAll() -> [Read] {
-        defer { confirmed = [] }
-        return takeUnconfirmed() + confirmed.flatMap(\.reads)
-    }
-
-    /// Removes and returns the reads whose deadline has passed. O(waiting reads); called once a tick.
-    package mutating func takeExpired(at now: Instant) -> [Read] {
-        var expired: [Read] = []
-        func split(_ reads: inout [Read]) {
-            guard reads.contains(where: { $0.deadline <= now }) else { return }
-            expired.append(contentsOf: reads.filter { $0.deadline <= now })
-            reads.removeAll { $0.deadline <= now }
-        }
-        split(&queued)
-        for i in rounds.indices { split(&rounds[i].reads) }
-        for i in confirmed.indices { split(&confirmed[i].reads) }
-        return expired
+    /// Drops the reads that have ended. Takes O(waiting reads).
+    package mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        queued.removeAll { !isWaiting($0) }
+        for i in rounds.indices { rounds[i].reads.removeAll { !isWaiting($0) } }
+        for i in confirmed.indices { confirmed[i].reads.removeAll { !isWaiting($0) } }
     }
 }

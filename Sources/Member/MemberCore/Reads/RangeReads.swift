@@ -15,6 +15,14 @@ extension MemberContext {
 /// served in between. A large response is sent in parts: its total size is computed first, and each part is read when
 /// the client's event loop asks for it.
 struct RangeReads {
+    /// A read that is being worked on now. While it waits, ``PendingRequests`` has its client, and the queue its job.
+    private struct Read {
+        let address: RequestToken
+        let caller: Caller?
+        let deadline: Instant
+        var job: ReadJob
+    }
+
     /// The pause between two steps of a long read, in which other requests are served.
     private static let pause: Duration = .microseconds(50)
 
@@ -45,8 +53,6 @@ struct RangeReads {
         cold = ColdRows(now: now)
     }
 
-    var count: Int { queue.count }
-
     /// The time at which long reads should continue, or nil while none can proceed.
     var due: Instant? { queue.hasNext(holding: unfinishedBytes) ? nextSlice : nil }
 
@@ -63,17 +69,15 @@ struct RangeReads {
         _ body: ClientRequest.Body, to address: RequestToken, of caller: Caller?, until deadline: Instant,
         _ age: StateAge?, _ context: MemberContext
     ) {
-        func read() -> AwaitedRead {
-            AwaitedRead(address: address, deadline: deadline, age: age, body: body, caller: caller)
-        }
+        let read = Read(address: address, caller: caller, deadline: deadline, job: ReadJob(age: age, body: body))
         if case .rangePart(let cursor) = body {
             pinnedRevisions.notePart(of: cursor.pin, for: address, at: context.now)
             replaced?.pins.notePart(of: cursor.pin, for: address, at: context.now)
         }
-        if budget.isSpent || replacedStore(for: body) == nil && cold.mustFetch(for: read(), context) {
-            return append(read(), context)
+        if budget.isSpent || replacedStore(for: body) == nil && cold.mustFetch(for: read.job, context) {
+            return append(read, context)
         }
-        begin(read(), context)
+        begin(read, context)
     }
 
     /// Answers a decoded range request from the applied state. A long range only begins here, and continues later.
@@ -81,24 +85,14 @@ struct RangeReads {
         _ command: RangeCommand, in request: [UInt8], to address: RequestToken, of caller: Caller?,
         until deadline: Instant, _ context: MemberContext
     ) {
-        let read: AwaitedRead = AwaitedRead(address: address, deadline: deadline, body: .range(request), caller: caller)
-        if budget.isSpent || cold.mustFetch(for: read, context) { return append(read, context) }
+        let read = Read(address: address, caller: caller, deadline: deadline, job: ReadJob(body: .range(request)))
+        if budget.isSpent || cold.mustFetch(for: read.job, context) { return append(read, context) }
         beginRange(read, command, in: request, context)
     }
 
-    /// Begins a read that has waited in the queue. It will see a newer state than it was authorized against, so its
-    /// client's rights are checked again.
-    private mutating func beginQueued(_ read: AwaitedRead, _ context: MemberContext) {
-        guard let body = read.body else { preconditionFailure("the reads of a change begin with the change") }
-        do throws(EtcdError) { try context.authorizeAgain(body, for: read.caller) } catch {
-            return context.responses.refuse(read.address, error)
-        }
-        begin(read, context)
-    }
-
-    private mutating func begin(_ read: AwaitedRead, _ context: MemberContext) {
+    private mutating func begin(_ read: Read, _ context: MemberContext) {
         assert(!budget.isSpent, "a read begins beyond the budget of the iteration")
-        switch read.body {
+        switch read.job.body {
         case .range(let bytes)?:
             do throws(EtcdError) {
                 let command = try context.decode { () throws(WireError) in try RangeCommand(bytes) }
@@ -124,7 +118,7 @@ struct RangeReads {
     }
 
     private mutating func beginTxn(
-        _ read: AwaitedRead, _ command: TxnCommand, in request: [UInt8], _ context: MemberContext
+        _ read: Read, _ command: TxnCommand, in request: [UInt8], _ context: MemberContext
     ) {
         let isPlanned: Bool = answer(read, context) { rows, slice in
             context.applier.store.planTxn(command, in: request, header: context.header, rows: rows, &slice)
@@ -136,7 +130,7 @@ struct RangeReads {
     }
 
     private mutating func beginRange(
-        _ read: AwaitedRead, _ command: RangeCommand, in request: [UInt8], _ context: MemberContext
+        _ read: Read, _ command: RangeCommand, in request: [UInt8], _ context: MemberContext
     ) {
         assert(!budget.isSpent, "a range begins beyond the budget of the iteration")
         func plan(_ rows: Int, _ slice: inout ReadBudget) -> RangePlan? {
@@ -156,30 +150,30 @@ struct RangeReads {
     }
 
     /// Returns how much a read may do before it yields to other requests.
-    private func slice(of read: AwaitedRead, at now: Instant) -> ReadBudget {
+    private func slice(of read: Read, at now: Instant) -> ReadBudget {
         let units: Int = cold.isCold(at: now) ? min(sliceUnits, ColdRows.sliceUnits) : sliceUnits
         return ReadBudget(units: units, partSize: partSize(of: read))
     }
 
-    private func partSize(of read: AwaitedRead) -> Int {
+    private func partSize(of read: Read) -> Int {
         // The response to a transaction that the member has wrapped in another is never split. The client's response
         // can be extracted only from the complete outer one.
-        if read.isNested { return .max }
-        return read.address.partSize > 0 ? Int(read.address.partSize) : read.body == nil ? .max : keptBytes
+        if read.job.isNested { return .max }
+        return read.address.partSize > 0 ? Int(read.address.partSize) : read.job.body == nil ? .max : keptBytes
     }
 
     /// Hands a range to the client's event loop as a `RangePlan`, so that another thread reads its rows.
     /// - Returns: False if the range is not suited to this, or too many such ranges are in flight.
     private mutating func answer(
-        _ read: AwaitedRead, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
+        _ read: Read, _ context: MemberContext, by plan: (_ rows: Int, inout ReadBudget) -> RangePlan?
     ) -> Bool {
         var slice: ReadBudget = ReadBudget(units: sliceUnits, partSize: partSize(of: read))
         // A read with a staleness limit is not handed to another thread, because the wait for that thread would count
         // against the limit.
-        guard let plannedRows, read.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
+        guard let plannedRows, read.job.age == nil, plans.hasFewer(than: MemberLimits.rangePlans),
             // While rows are often missing from memory, `ColdRows` loads them and the member reads them itself. It
             // cannot load the rows of a store that a snapshot has replaced.
-            !cold.isCold(at: context.now) || read.replacedStore != nil
+            !cold.isCold(at: context.now) || read.job.replacedStore != nil
         else { return false }
         // Count this work against the read budget even if `plan` returns nil, because the attempt costs as much.
         defer { budget.use(slice) }
@@ -194,11 +188,11 @@ struct RangeReads {
 
     /// Answers with the next part of a streamed or large range. The part holds as much as can be read before yielding
     /// to other requests.
-    private mutating func answerPart(_ read: AwaitedRead, from cursor: RangeCursor, _ context: MemberContext) {
-        var read: AwaitedRead = read
-        read.replacedStore = replacedStore(for: read.body)
-        let store: KeyValueStore = read.replacedStore ?? context.applier.store
-        let isHeld: Bool = read.replacedStore != nil || pinnedRevisions.contains(cursor.pin)
+    private mutating func answerPart(_ read: Read, from cursor: RangeCursor, _ context: MemberContext) {
+        var read: Read = read
+        read.job.replacedStore = replacedStore(for: read.job.body)
+        let store: KeyValueStore = read.job.replacedStore ?? context.applier.store
+        let isHeld: Bool = read.job.replacedStore != nil || pinnedRevisions.contains(cursor.pin)
         if cursor.isBeginning {
             return begin(read, context) { _, _, _, _ throws(StoreError) in
                 try store.beginRange(at: cursor, isHeld: isHeld)
@@ -219,13 +213,13 @@ struct RangeReads {
         }
         budget.use(slice)
         if let next { context.responses.continueLast(of: read.address.sink, at: next) }
-        if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
+        if let age = read.job.age { context.responses.bindLast(of: read.address.sink, to: age) }
     }
 
     /// Starts a read by calling `first`, and answers it if that completes it. A longer read is queued to continue
     /// later.
     private mutating func begin(
-        _ read: AwaitedRead, _ context: MemberContext,
+        _ read: Read, _ context: MemberContext,
         _ first: (KeyValueStore, ResponseHeader, inout ReadBudget, inout [UInt8]) throws(StoreError) -> ReadRun?
     ) {
         var slice = self.slice(of: read, at: context.now)
@@ -241,9 +235,9 @@ struct RangeReads {
             assert(run.revision <= context.applier.store.currentRevision, "a read of a future revision has begun")
             var read = read
             if run.isMeasured { return step(run, of: &read, context) }
-            read.run = run
+            read.job.run = run
             append(read, context)
-        } else if let age = read.age {
+        } else if let age = read.job.age {
             context.responses.bindLast(of: read.address.sink, to: age)
         }
     }
@@ -251,19 +245,28 @@ struct RangeReads {
     /// Queues the reads of a transaction whose writes have been applied.
     /// - Parameter isNested: Whether the member has wrapped the client's transaction in an outer one (``NestedTxn``).
     mutating func finish(
-        _ run: ReadRun, for address: RequestToken, until deadline: Instant, isNested: Bool = false,
-        _ context: MemberContext
+        _ run: ReadRun, for address: RequestToken, until deadline: Instant, isNested: Bool, _ context: MemberContext
     ) {
         assert(run.revision <= context.applier.store.currentRevision, "a read of revision \(run.revision) came early")
-        append(.init(address: address, deadline: deadline, run: run, isNested: isNested), context)
+        let job = ReadJob(run: run, isNested: isNested)
+        append(Read(address: address, caller: nil, deadline: deadline, job: job), context)
     }
 
-    private mutating func append(_ read: AwaitedRead, _ context: MemberContext) {
-        assert(read.body != nil || read.run != nil, "there is nothing to read for a request")
-        assert(!read.isNested || read.body == nil, "a nested transaction would be read again, and not from its entry")
-        assert(read.age == nil || read.body != nil, "the response to a change has a staleness limit")
+    private mutating func append(_ read: Read, _ context: MemberContext) {
+        assert(read.job.body != nil || read.job.run != nil, "there is nothing to read for a request")
+        assert(
+            !read.job.isNested || read.job.body == nil,
+            "a nested transaction would be read again, and not from its entry")
+        assert(read.job.age == nil || read.job.body != nil, "the response to a change has a staleness limit")
         if queue.isEmpty { nextSlice = context.now + Self.pause }
-        queue.append(read)
+        queue.append(suspend(read, context))
+    }
+
+    /// Hands a read's client to ``PendingRequests``, and returns the read as the queue keeps it.
+    private func suspend(_ read: Read, _ context: MemberContext) -> QueuedRead {
+        let request = PendingRequest(
+            read.address, .readSlice, until: read.deadline, body: read.job.body, caller: read.caller)
+        return QueuedRead(id: context.pending.insert(request), client: read.address.client, job: read.job)
     }
 
     // MARK: Slices
@@ -273,38 +276,41 @@ struct RangeReads {
         guard context.now >= nextSlice, !queue.isEmpty else { return }
         nextSlice = context.now + Self.pause
         budget = ReadBudget(units: sliceUnits)
-        while !budget.isSpent, var read = queue.takeNext(holding: unfinishedBytes) {
-            step(&read, context)
+        while !budget.isSpent, let queued = queue.takeNext(holding: unfinishedBytes) {
+            // A read that begins or restarts will show a newer state than its rights were checked against.
+            if let request = context.resume(queued.id, checksRights: queued.job.run == nil) {
+                var read = Read(
+                    address: request.address, caller: request.caller, deadline: request.deadline, job: queued.job)
+                step(&read, context)
+            }
             queue.refill()
         }
     }
 
-    private mutating func step(_ read: inout AwaitedRead, _ context: MemberContext) {
-        if queue.takeCancellation(of: read.address) { return context.responses.refuse(read.address, .canceled) }
-        guard context.now < read.deadline else { return context.responses.refuse(read.address, .timeout) }
-        if read.rows != .fetched, (read.replacedStore ?? replacedStore(for: read.body)) == nil,
-            cold.mustFetch(for: read, context)
+    private mutating func step(_ read: inout Read, _ context: MemberContext) {
+        if read.job.rows != .fetched, (read.job.replacedStore ?? replacedStore(for: read.job.body)) == nil,
+            cold.mustFetch(for: read.job, context)
         {
-            read.rows = .missing
-            return queue.putBack(read)
+            read.job.rows = .missing
+            return queue.putBack(suspend(read, context))
         }
-        read.rows = .unchecked
-        guard let run = read.run.take() else { return beginQueued(read, context) }
+        read.job.rows = .unchecked
+        guard let run = read.job.run.take() else { return begin(read, context) }
         step(run, of: &read, context)
     }
 
-    private mutating func step(_ run: ReadRun, of read: inout AwaitedRead, _ context: MemberContext) {
+    private mutating func step(_ run: ReadRun, of read: inout Read, _ context: MemberContext) {
         do throws(StoreError) {
             guard try readSlice(of: run, read, context) else {
-                read.run = run
-                return queue.putBack(read)
+                read.job.run = run
+                return queue.putBack(suspend(read, context))
             }
             let response = run.takeResponse()
             context.responses.answer(
-                read.address, taking: read.isNested ? NestedTxn.innerResponse(of: response[...]) : response)
+                read.address, taking: read.job.isNested ? NestedTxn.innerResponse(of: response[...]) : response)
             if let rest = run.takeRest() {
                 context.responses.continueLast(of: read.address.sink, at: rest)
-                if let store = read.replacedStore {
+                if let store = read.job.replacedStore {
                     if replaced == nil { replaced = (store, RevisionPins()) }
                     if replaced?.store === store {
                         replaced?.pins.insert(rest.pin, of: read.address.sink, at: context.now)
@@ -313,7 +319,7 @@ struct RangeReads {
                     pinnedRevisions.insert(rest.pin, of: read.address.sink, at: context.now)
                 }
             }
-            if let age = read.age { context.responses.bindLast(of: read.address.sink, to: age) }
+            if let age = read.job.age { context.responses.bindLast(of: read.address.sink, to: age) }
         } catch {
             context.responses.refuse(read.address, context.clientError(error))
         }
@@ -321,9 +327,9 @@ struct RangeReads {
 
     /// Continues the read `run` for a limited amount of work, and returns whether its response is complete.
     private mutating func readSlice(
-        of run: ReadRun, _ read: AwaitedRead, _ context: MemberContext
+        of run: ReadRun, _ read: Read, _ context: MemberContext
     ) throws(StoreError) -> Bool {
-        let store = read.replacedStore ?? context.applier.store
+        let store = read.job.replacedStore ?? context.applier.store
         let partSize = partSize(of: read)
         guard cold.isCold(at: context.now) else { return try run.step(in: store, &budget, keeping: partSize) }
         var slice: ReadBudget = self.slice(of: read, at: context.now)
@@ -340,14 +346,11 @@ struct RangeReads {
 
     // MARK: End
 
-    /// Marks a read as cancelled by its client. The read ends when it is next scheduled.
-    mutating func cancel(_ address: RequestToken) { queue.cancel(address) }
+    /// Drops the reads that have ended, and with them their partial responses.
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { _ = queue.removeAll { !isWaiting($0.id) } }
 
-    mutating func expire(_ context: MemberContext) {
-        cold.reportStall(context)
-        let now = context.now
-        for read in queue.removeAll(where: { $0.deadline <= now }) { context.responses.refuse(read.address, .timeout) }
-    }
+    /// Logs a load of rows that hangs on the disk. The member calls this once a tick.
+    mutating func reportStall(_ context: MemberContext) { cold.reportStall(context) }
 
     /// Frees the store that a snapshot has replaced, once no large response still reads from it. Until then it asks the
     /// event loops to buffer those responses. The member calls this once a tick.
@@ -366,23 +369,22 @@ struct RangeReads {
         pinnedRevisions = RevisionPins()
         plans = RevisionPins()
         for var read in queue.removeAll() {
-            if read.body != nil {
-                read.run = nil
-                read.replacedStore = nil
-            } else if read.replacedStore == nil {
-                read.replacedStore = former
+            if read.job.body != nil {
+                read.job.run = nil
+                read.job.replacedStore = nil
+            } else if read.job.replacedStore == nil {
+                read.job.replacedStore = former
             }
             queue.append(read)
         }
     }
 
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        // The member may be refusing clients because its data are wrong, so no range may continue on the old store.
+    /// Stops keeping history for the responses that are being sent in parts. The member calls this when it refuses
+    /// clients. Its data may then be wrong, so no range may continue on a replaced store either.
+    mutating func releaseHistory() {
         replaced = nil
         pinnedRevisions = RevisionPins()
         plans = RevisionPins()
-        for read in queue.removeAll() { context.responses.refuse(read.address, error) }
-        assert(queue.count == 0, "a read waits that was to be refused")
     }
 
     /// Asks the large responses that block a compaction to release their history, and logs how many fail because their

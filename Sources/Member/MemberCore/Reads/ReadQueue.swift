@@ -1,20 +1,14 @@
 internal import Base
-internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform
 
-/// A client's read that could not be finished at once, and continues in steps between other requests.
-struct AwaitedRead {
-    var address: RequestToken
-    var deadline: Instant
+/// What a range or a read-only transaction has to read, and how far it has come.
+struct ReadJob {
     /// The staleness limit that the response must meet.
     var age: StateAge?
     /// The request, or nil for the reads of a write transaction that has already been applied.
     var body: ClientRequest.Body?
-    /// The client, whose rights are checked each time the read starts or restarts. It is nil for the reads of a write
-    /// transaction.
-    var caller: Caller?
     /// The progress of the read, or nil before it has begun.
     var run: ReadRun?
     /// The store that `run` reads, if a snapshot has replaced it.
@@ -33,6 +27,13 @@ struct AwaitedRead {
     fileprivate var waitsForRows: Bool { rows == .missing || rows == .requested }
 }
 
+/// A client's read that could not be finished at once, and continues in slices between other requests.
+struct QueuedRead {
+    let id: PendingID
+    let client: ClientKey
+    var job: ReadJob
+}
+
 /// Schedules long reads, which run in short steps called *slices*. Clients get slices in turn, however many reads each
 /// has.
 ///
@@ -43,46 +44,44 @@ struct ReadQueue {
     static let activeLimit = 64
 
     /// The reads in progress. Those of each client are in the order in which they run next.
-    private var active: [AwaitedRead] = []
+    private var active: [QueuedRead] = []
     /// The clients with a read in progress, in the order in which they are served next.
     private var roundRobin: [ClientKey] = []
-    private var waiting: [ClientKey: FIFO<AwaitedRead>] = [:]
+    private var waiting: [ClientKey: FIFO<QueuedRead>] = [:]
     /// The clients whose reads have not started, in the order in which they may start one.
     private var waitingClients = FIFO<ClientKey>()
     private var waitingCount = 0
-    /// The reads that their clients have cancelled. Each ends when it is next scheduled.
-    private var cancelled: Set<RequestToken> = []
 
     var count: Int { active.count + waitingCount }
     var isEmpty: Bool { active.isEmpty }
 
-    mutating func append(_ read: AwaitedRead) {
-        let client = read.address.client
-        if read.hasPlace || waiting[client] == nil && hasPlace(for: client) { return putBack(read) }
+    mutating func append(_ read: QueuedRead) {
+        let client = read.client
+        if read.job.hasPlace || waiting[client] == nil && hasPlace(for: client) { return putBack(read) }
         if waiting[client] == nil { waitingClients.append(client) }
-        var read: AwaitedRead = read
-        read.rows = .unchecked
+        var read: QueuedRead = read
+        read.job.rows = .unchecked
         // Memory is bounded only for the reads in progress. This read has to wait for a slot, so it drops its partial
         // response and restarts later.
-        if read.body != nil { read.run = nil }
+        if read.job.body != nil { read.job.run = nil }
         waiting[client, default: FIFO()].append(read)
         waitingCount += 1
         checkInvariants()
     }
 
     private func hasPlace(for client: ClientKey) -> Bool {
-        active.count { $0.address.client == client } < Self.activeLimit - active.count
+        active.count { $0.client == client } < Self.activeLimit - active.count
     }
 
     /// Returns the position in `active` of the read that runs next.
     private func next(holding limit: Int) -> Int? {
-        func size(_ position: Int) -> Int { active[position].run?.byteCount ?? 0 }
+        func size(_ position: Int) -> Int { active[position].job.run?.byteCount ?? 0 }
         if active.indices.reduce(0, { $0 + size($1) }) > limit {
-            return active.indices.max { size($0) < size($1) }.flatMap { active[$0].waitsForRows ? nil : $0 }
+            return active.indices.max { size($0) < size($1) }.flatMap { active[$0].job.waitsForRows ? nil : $0 }
         }
-        guard active.contains(where: { !$0.waitsForRows }) else { return nil }
+        guard active.contains(where: { !$0.job.waitsForRows }) else { return nil }
         for client in roundRobin {
-            if let next = active.firstIndex(where: { $0.address.client == client && !$0.waitsForRows }) { return next }
+            if let next = active.firstIndex(where: { $0.client == client && !$0.job.waitsForRows }) { return next }
         }
         return nil
     }
@@ -91,30 +90,30 @@ struct ReadQueue {
 
     /// Removes and returns the read that runs next.
     /// - Parameter limit: The bytes of unfinished responses in memory above which the largest one is finished first.
-    mutating func takeNext(holding limit: Int) -> AwaitedRead? {
+    mutating func takeNext(holding limit: Int) -> QueuedRead? {
         guard let next = next(holding: limit) else { return nil }
         let read = active.remove(at: next)
-        let client = read.address.client
+        let client = read.client
         roundRobin.removeAll { $0 == client }
-        if active.contains(where: { $0.address.client == client }) { roundRobin.append(client) }
+        if active.contains(where: { $0.client == client }) { roundRobin.append(client) }
         checkInvariants()
         return read
     }
 
     /// Returns an unfinished read from `takeNext` to the queue.
-    mutating func putBack(_ read: AwaitedRead) {
+    mutating func putBack(_ read: QueuedRead) {
         active.append(read)
-        active[active.count - 1].hasPlace = true
-        if !roundRobin.contains(read.address.client) { roundRobin.append(read.address.client) }
+        active[active.count - 1].job.hasPlace = true
+        if !roundRobin.contains(read.client) { roundRobin.append(read.client) }
         checkInvariants()
     }
 
     /// Advances the reads whose loading of rows from disk is at the stage `former` to the stage `state`, and returns
     /// them.
-    mutating func advance(from former: AwaitedRead.Rows, to state: AwaitedRead.Rows) -> [AwaitedRead] {
-        var changed: [AwaitedRead] = []
-        for position in active.indices where active[position].rows == former {
-            active[position].rows = state
+    mutating func advance(from former: ReadJob.Rows, to state: ReadJob.Rows) -> [QueuedRead] {
+        var changed: [QueuedRead] = []
+        for position in active.indices where active[position].job.rows == former {
+            active[position].job.rows = state
             changed.append(active[position])
         }
         return changed
@@ -133,33 +132,20 @@ struct ReadQueue {
                 putBack(read)
             }
         }
-        if count == 0 { cancelled = [] }
         assert(!active.isEmpty || waitingCount == 0, "\(waitingCount) reads wait, and none is active")
         checkInvariants()
     }
 
-    /// Marks a read to end when it is next scheduled. Most cancellations are for calls that are not in this queue, so
-    /// the set of marks is cleared when full.
-    mutating func cancel(_ address: RequestToken) {
-        if cancelled.count >= ClientLimits.requests { cancelled = [] }
-        cancelled.insert(address)
-    }
-
-    /// Returns whether a read has been cancelled, and forgets the cancellation.
-    mutating func takeCancellation(of address: RequestToken) -> Bool {
-        !cancelled.isEmpty && cancelled.remove(address) != nil
-    }
-
     /// Whether any read needs history from before `revision`.
     func needsHistory(before revision: Int64) -> Bool {
-        func isOlder(_ read: AwaitedRead) -> Bool {
-            read.replacedStore == nil && read.run.map { $0.revision < revision } ?? false
+        func isOlder(_ read: QueuedRead) -> Bool {
+            read.job.replacedStore == nil && read.job.run.map { $0.revision < revision } ?? false
         }
         return active.contains(where: isOlder) || waiting.values.contains { $0.elements.contains(where: isOlder) }
     }
 
     /// Removes and returns all reads for which `isLeaving` is true, those of each client in order. O(n).
-    mutating func removeAll(where isLeaving: (AwaitedRead) -> Bool = { _ in true }) -> [AwaitedRead] {
+    mutating func removeAll(where isLeaving: (QueuedRead) -> Bool = { _ in true }) -> [QueuedRead] {
         let all = active + waitingClients.elements.flatMap { waiting[$0]?.elements ?? [] }
         let leaving = all.filter(isLeaving)
         if leaving.isEmpty { return [] }
@@ -175,13 +161,13 @@ struct ReadQueue {
 
     private func checkInvariants() {
         precondition(active.count <= Self.activeLimit, "\(active.count) reads are active")
-        assert(Set(roundRobin) == Set(active.map(\.address.client)), "a client gets no slices, or has no reads")
+        assert(Set(roundRobin) == Set(active.map(\.client)), "a client gets no slices, or has no reads")
         assert(Set(roundRobin).count == roundRobin.count, "a client gets two slices in a round")
         assert(waitingClients.elements.count == waiting.count, "a client gets no free place, or two in a round")
         assert(waiting.values.reduce(0) { $0 + $1.elements.count } == waitingCount, "not all waiting reads are counted")
         assert(waiting.values.allSatisfy { !$0.isEmpty }, "a client without waiting reads gets a free place")
         assert(
-            waiting.allSatisfy { client, reads in reads.elements.allSatisfy { $0.address.client == client } },
+            waiting.allSatisfy { client, reads in reads.elements.allSatisfy { $0.client == client } },
             "a read takes the place of another client")
     }
 }

@@ -13,21 +13,31 @@ struct ReadRounds {
     private var bounded = BoundedReads()
     /// The reads that first wait for a write to the member's own WAL, to prove that it works. `sequence` is the number
     /// of that write, or nil until it is issued.
-    private var awaitingLog: [(read: LinearizableReads.Read, sequence: UInt64?)] = []
+    private var awaitingLog: [(id: PendingID, sequence: UInt64?)] = []
 
     /// The number of read index requests that got no response in time.
     var slowRounds: UInt64 { linearizable.slowRounds }
     /// Whether any read index has been applied since the start.
     var hasAppliedReadIndex: Bool { linearizable.stateAsOf != nil }
-    /// The earliest time at which a read with a staleness limit may have to be refused.
+    /// The time before which every acknowledged write is in this member's state, or nil before the first read index.
+    var stateAsOf: Instant? { linearizable.stateAsOf }
+    /// The earliest time at which a read with a staleness limit has to be refused.
     var nextDeadline: Instant? { bounded.nextDeadline }
 
     var count: Int { linearizable.count + bounded.count + awaitingLog.count }
 
-    mutating func enqueue(_ read: LinearizableReads.Read) { linearizable.enqueue(read) }
+    /// Lets a request wait for the next read index.
+    mutating func enqueue(_ read: consuming PendingRequest, _ context: MemberContext) {
+        linearizable.enqueue(context.pending.insert(read))
+    }
+
+    /// Lets a request from `takeUnconfirmed` wait for the next read index.
+    mutating func requeue(_ id: PendingID) { linearizable.enqueue(id) }
 
     /// Queues a read that first waits for a WAL write, to prove that the WAL works even in a cluster without writes.
-    mutating func enqueue(behindWrite read: LinearizableReads.Read) { awaitingLog.append((read, nil)) }
+    mutating func enqueue(behindWrite read: PendingRequest, _ context: MemberContext) {
+        awaitingLog.append((context.pending.insert(read), nil))
+    }
 
     /// Returns a WAL write for the reads that wait to see the WAL work, if new ones have arrived. Raft must have no
     /// pending `Ready`.
@@ -38,34 +48,34 @@ struct ReadRounds {
         return work
     }
 
-    mutating func logged(through sequence: UInt64) {
+    /// Lets the reads whose WAL write has become durable wait for a read index.
+    mutating func logged(through sequence: UInt64, _ context: MemberContext) {
         let count: Int = awaitingLog.prefix { $0.sequence ?? .max <= sequence }.count
-        for each in awaitingLog.prefix(count) { linearizable.enqueue(each.read) }
+        for (id, _) in awaitingLog.prefix(count) {
+            guard var read = context.resume(id) else { continue }
+            read.stage = .readIndex(readLimit: read.deadline)
+            enqueue(read, context)
+        }
         awaitingLog.removeFirst(count)
     }
 
-    /// Refuses those reads that wait for a WAL write and for which `isMeant` returns true.
-    mutating func refuseAwaitingLog(
-        _ error: EtcdError, _ context: MemberContext, where isMeant: (LinearizableReads.Read) -> Bool = { _ in true }
-    ) {
-        for each in awaitingLog where isMeant(each.read) { context.responses.refuse(each.read.address, error) }
-        awaitingLog.removeAll { isMeant($0.read) }
+    /// Refuses the reads that wait for a WAL write, because the WAL hangs.
+    mutating func refuseAwaitingLog(_ error: EtcdError, _ context: MemberContext) {
+        for (id, _) in exchange(&awaitingLog, with: []) { context.refuse(id, error) }
     }
 
-    /// Queues a read with a staleness limit, unless the state is recent enough already.
-    /// - Returns: The state's age if the read can be answered now, or nil if it waits for a read index.
-    mutating func enqueue(_ read: BoundedReads.Read, _ context: MemberContext) -> StateAge? {
-        assert(read.limit > .zero, "no state is that new: the read has to wait for a read index of its own")
-        if let asOf = linearizable.stateAsOf {
-            assert(asOf <= context.now, "the state is confirmed for a time to come")
-            let age = StateAge(asOf: asOf, limit: read.limit)
-            if age.isKept(at: context.now) {
-                context.metrics.boundedReadsAtOnce += 1
-                return age
-            }
-        }
-        bounded.enqueue(read)
-        return nil
+    /// Returns the state's age if that is at most `limit`, and nil if a read with this limit needs a newer read index.
+    func age(within limit: Duration, at now: Instant) -> StateAge? {
+        assert(limit > .zero, "no state is that new: the read has to wait for a read index of its own")
+        guard let asOf = linearizable.stateAsOf else { return nil }
+        assert(asOf <= now, "the state is confirmed for a time to come")
+        let age = StateAge(asOf: asOf, limit: limit)
+        return age.isKept(at: now) ? age : nil
+    }
+
+    /// Lets a read wait until the state is confirmed to be at most `limit` old.
+    mutating func enqueue(_ read: PendingRequest, within limit: Duration, _ context: MemberContext) {
+        bounded.enqueue(context.pending.insert(read), limit: limit, until: read.deadline)
     }
 
     /// Requests a read index if reads wait for one. It also requests one after start-up, to learn when the member has
@@ -83,62 +93,38 @@ struct ReadRounds {
     mutating func confirm(_ id: UInt64, at index: LogIndex) { linearizable.confirm(id, at: index) }
 
     /// Removes and returns the linearizable reads whose read index has been applied.
-    mutating func takeReadable(applied: LogIndex) -> [LinearizableReads.Read] {
-        linearizable.takeReadable(applied: applied)
-    }
+    mutating func takeReadable(applied: LogIndex) -> [PendingID] { linearizable.takeReadable(applied: applied) }
 
     /// Removes and returns the lease renewals that a leader can answer before it has applied their read index. A
     /// backlog of entries thus does not cost a client its lease. This is safe because the leader already knows of any
     /// expiry among those entries.
-    mutating func takeEarlyRenewals(_ context: MemberContext) -> [LinearizableReads.Read] {
+    mutating func takeEarlyRenewals(_ context: MemberContext) -> [PendingID] {
         guard linearizable.hasConfirmedRound, context.node.isLeader, context.hasAppliedOwnTerm else { return [] }
-        return linearizable.takeConfirmed { read in
-            guard case .lease(let request) = read.body, request.kind == .keepAlive else { return false }
+        return linearizable.takeConfirmed { id in
+            guard let read = context.pending[id], case .lease(let request)? = read.body, request.kind == .keepAlive
+            else { return false }
             // An unknown lease or an unauthorized client must wait, because an unapplied entry may grant the lease or
             // the permission.
             return context.applier.store.lease(request.lease) != nil
-                && (read.authorizedAt != nil || !context.applier.auth.isEnabled)
+                && (read.authorizedAt != 0 || !context.applier.auth.isEnabled)
         }
     }
 
-    /// Removes and returns the reads whose staleness limit the state now meets, each with the state's age. Refuses the
-    /// reads whose deadline has passed.
-    mutating func takeBounded(_ context: MemberContext) -> [(read: BoundedReads.Read, age: StateAge)] {
-        var readable: [(BoundedReads.Read, StateAge)] = []
-        if let asOf = linearizable.stateAsOf {
-            readable = bounded.takeReadable(asOf: asOf, at: context.now)
-                .map { ($0, StateAge(asOf: asOf, limit: $0.limit)) }
-            assert(readable.allSatisfy { $0.1.isKept(at: context.now) }, "a read is answered from too old a state")
-        }
-        let expired = bounded.takeExpired(at: context.now)
-        if expired.isEmpty { return readable }
-        let reason =
-            context.hasLeader ? "no confirmation came in time" : "it knows no leader that could confirm it"
-        for read in expired {
-            context.metrics.boundedReadsRefused += 1
-            let age = linearizable.stateAsOf.map { context.now - $0 }
-            context.responses.refuse(read.address, .tooStale(age: age, limit: read.limit, reason: reason))
-        }
-        return readable
+    /// Removes and returns the reads whose staleness limit the state now meets, each with the state's age.
+    mutating func takeBounded(at now: Instant) -> [(id: PendingID, age: StateAge)] {
+        guard let asOf = linearizable.stateAsOf else { return [] }
+        return bounded.takeReadable(asOf: asOf, at: now)
     }
+
+    /// Removes and returns the reads with a staleness limit whose deadline has passed.
+    mutating func takeExpiredBounded(at now: Instant) -> [PendingID] { bounded.takeExpired(at: now) }
 
     /// Removes and returns all linearizable reads that have no read index yet, because the leader has changed.
-    mutating func takeUnconfirmed() -> [LinearizableReads.Read] { linearizable.takeUnconfirmed() }
+    mutating func takeUnconfirmed() -> [PendingID] { linearizable.takeUnconfirmed() }
 
-    mutating func expire(_ context: MemberContext) {
-        refuseAwaitingLog(.timeout, context) { $0.deadline <= context.now }
-        for read in linearizable.takeExpired(at: context.now) {
-            context.metrics.readIndexesFailed += 1
-            // In etcd, listing alarms is a proposal, which fails with `deadlineExceeded` if there is no leader.
-            let isUnproposed = if case .alarm = read.body { !context.hasLeader } else { false }
-            context.responses.refuse(read.address, isUnproposed ? .deadlineExceeded : .timeout)
-        }
-    }
-
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        refuseAwaitingLog(error, context)
-        for read in linearizable.takeAll() { context.responses.refuse(read.address, error) }
-        for read in bounded.takeAll() { context.responses.refuse(read.address, error) }
-        assert(linearizable.count + bounded.count == 0, "a read waits that was to be refused")
+    mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        awaitingLog.removeAll { !isWaiting($0.id) }
+        linearizable.keep(where: isWaiting)
+        bounded.keep(where: isWaiting)
     }
 }

@@ -60,27 +60,6 @@ extension MemberContext {
         }
     }
 
-    /// Checks the permissions of a read again after its wait for a read index, because rights may have changed. A range
-    /// is not checked again if the auth revision is unchanged, because its rights depend only on users and roles.
-    /// - Returns: The client's current identity.
-    @discardableResult
-    func authorizeAgain(_ read: LinearizableReads.Read) throws(EtcdError) -> ClientIdentity {
-        guard applier.auth.isEnabled else { return read.identity }
-        if case .range = read.body, read.authorizedAt == applier.auth.revision { return read.identity }
-        var identity: ClientIdentity = read.identity
-        if let credentials = read.credentials {
-            // As in etcd, a write to keys or leases keeps the auth revision that its client had when the request
-            // arrived.
-            if !read.body.isChange || read.body.isAdministrative {
-                identity = try identify(Caller(credentials: credentials, identity: identity))
-            }
-        } else {
-            identity = applier.auth.renewed(identity)
-        }
-        try authorize(read.body, identity)
-        return identity
-    }
-
     /// Identifies a client again if users or roles have changed, as etcd does after the read index.
     func identify(_ caller: Caller) throws(EtcdError) -> ClientIdentity {
         guard applier.auth.isEnabled, caller.identity.revision != applier.auth.revision else { return caller.identity }
@@ -90,26 +69,10 @@ extension MemberContext {
         return identity
     }
 
-    /// Checks a request's permissions again after it has waited in a queue, because its response will show a newer
-    /// state. Changes to other users do not fail the request, even if its client has a signed token.
-    func authorizeAgain(_ body: ClientRequest.Body, for caller: Caller?) throws(EtcdError) {
-        guard applier.auth.isEnabled, let caller else { return }
-        try authorize(body, try renewedIdentity(of: caller))
-    }
-
+    /// Returns the client's identity at the current auth revision. Changes to other users do not make it outdated, even
+    /// if the client has a signed token.
     func renewedIdentity(of caller: Caller) throws(EtcdError) -> ClientIdentity {
         caller.identity != .anonymous ? applier.auth.renewed(caller.identity) : try identify(caller)
-    }
-
-    /// Returns a pending read that holds the leader's list of a lease's keys until a read index has been applied.
-    /// Returns nil if the response may be sent now. The leader checks no permissions, so this member must, and its
-    /// users and roles have to be as new as the leader's.
-    func pendingCheck(of response: LeaseResponse, for waiter: LeaseWaiter) -> LinearizableReads.Read? {
-        guard applier.auth.isEnabled, case .timeToLive(_, _, let keys) = response, !keys.isEmpty else { return nil }
-        var read: LinearizableReads.Read = LinearizableReads.Read(
-            address: waiter.address, body: .lease(waiter.request), deadline: waiter.deadline, identity: waiter.identity)
-        read.origin = .leader(response)
-        return read
     }
 
     func checkKeys(of lease: LeaseID, onlyReads: Bool = false, _ identity: ClientIdentity) throws(EtcdError) {

@@ -22,8 +22,11 @@ extension Member {
                 process(request, from: sink)
             case .later(let index):
                 assert(index > context.appliedIndex.rawValue, "the token is made by an entry that is applied already")
-                request.deadline = request.deadline.map { min($0, context.requestLimit) } ?? context.requestLimit
-                admission.awaitingTokens.append(.init(request: copy request, sink: sink, index: index))
+                let deadline = min(request.deadline ?? context.requestLimit, context.requestLimit)
+                request.deadline = deadline
+                let id = context.pending.insert(
+                    PendingRequest(request.address(at: sink), .token, until: deadline, body: request.body, caller: nil))
+                admission.awaitingTokens.append(.init(id: id, request: copy request, index: index))
             }
         } catch {
             refuse(request, error, from: sink)
@@ -33,27 +36,13 @@ extension Member {
     /// Resumes the requests that waited for this member to apply the entry that created their auth token.
     func acceptAwaitingTokens() {
         for waiting in admission.awaitingTokens.takeReady(applied: context.appliedIndex.rawValue) {
-            admit([waiting.request], from: waiting.sink)
-        }
-    }
-
-    func expireTokens() {
-        context.applier.auth.expireTokens(at: context.now, timeToLive: context.configuration.tokenTimeToLive)
-        let now = context.now
-        refuseAwaitingTokens(.invalidAuthToken) { $0.request.deadline.map { $0 <= now } ?? false }
-    }
-
-    func refuseAwaitingTokens(
-        _ error: EtcdError, where isLeaving: (RequestsAwaitingTokens.Waiting) -> Bool = { _ in true }
-    ) {
-        for waiting in admission.awaitingTokens.take(where: isLeaving) {
-            refuse(waiting.request, error, from: waiting.sink)
+            if let resumed = context.resume(waiting.id) { admit([waiting.request], from: resumed.address.sink) }
         }
     }
 
     private func refuse(_ request: ClientRequest, _ error: EtcdError, from sink: SinkID) {
         guard case .watch(let feed) = request.body else {
-            return context.responses.refuse(RequestToken(sink: sink, callID: request.callID), error)
+            return context.responses.refuse(request.address(at: sink), error)
         }
         // Only the creation of a watch carries credentials.
         guard case .revision(let id, _, _) = feed else { preconditionFailure("refused \(feed)") }

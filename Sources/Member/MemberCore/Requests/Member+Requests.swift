@@ -14,9 +14,7 @@ internal import RaftCore
 extension Member {
     /// Takes a request that has passed admission control, and identifies its client if authentication is on.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
-        if case .cancel = request.body {
-            return cancel(RequestToken(sink: sink, callID: request.callID, client: request.client))
-        }
+        if case .cancel = request.body { return cancel(request.address(at: sink)) }
         if context.applier.auth.isEnabled, !request.isFromPeer, !request.body.concernsExistingWatches {
             authenticate(request, from: sink)
         } else {
@@ -27,8 +25,7 @@ extension Member {
     /// Checks a request's deadline and its client's permissions, and then carries it out.
     func process(_ request: ClientRequest, from sink: SinkID) {
         if case .watch(let feed) = request.body { return accept(feed, request, from: sink) }
-        var address = RequestToken(sink: sink, callID: request.callID, client: request.client)
-        address.partSize = request.partSize
+        let address = request.address(at: sink)
         let limit =
             request.body.isTimedByItsClient ? context.now + MemberLimits.membershipWait : context.requestLimit
         let deadline = request.deadline.map { min($0, limit) } ?? context.requestLimit
@@ -102,7 +99,7 @@ extension Member {
             if try context.decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
                 // Listing alarms waits for a WAL write. In etcd this request goes through the log, and
                 // `etcdctl endpoint health` relies on that.
-                return rounds.enqueue(behindWrite: pendingRead(request, address, deadline))
+                return rounds.enqueue(behindWrite: pendingRead(request, address, .walWrite, deadline), context)
             }
             try context.checkAlarm(bytes)
             try propose(.alarm, bytes, request, address, deadline)
@@ -149,35 +146,22 @@ extension Member {
         return request.deadline.map { min($0, limit) } ?? limit
     }
 
-    private func cancel(_ address: RequestToken) {
-        admission.awaitingState.cancel(address)
-        if admission.awaitingBudget.cancel(address) || integrity.cancelHash(for: address)
-            || leases.cancelList(for: address)
-        {
-            context.responses.refuse(address, .canceled)
-        } else {
-            ranges.cancel(address)
-        }
-    }
-
     // MARK: - Reads
 
     private func awaitReadIndex(
         _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
     ) {
         assert(deadline > context.now, "a request that has expired waits for a read index")
-        rounds.enqueue(pendingRead(request, address, deadline, isAuthorized: isAuthorized))
+        var read = pendingRead(request, address, .readIndex(readLimit: readLimit(request)), deadline)
+        if isAuthorized { read.authorizedAt = context.authorizedNow }
+        rounds.enqueue(read, context)
     }
 
     private func pendingRead(
-        _ request: ClientRequest, _ address: RequestToken, _ deadline: Instant, isAuthorized: Bool = true
-    ) -> LinearizableReads.Read {
-        let isChecked = isAuthorized && context.applier.auth.isEnabled
-        var read: LinearizableReads.Read = LinearizableReads.Read(
-            address: address, body: request.body, deadline: deadline, identity: request.identity,
-            authorizedAt: isChecked ? context.applier.auth.revision : nil, readLimit: readLimit(request))
-        read.origin = .client(request.credentials)
-        return read
+        _ request: ClientRequest, _ address: RequestToken, _ stage: PendingRequest.Stage, _ deadline: Instant
+    ) -> PendingRequest {
+        let caller = Caller(credentials: request.credentials, identity: request.identity)
+        return PendingRequest(address, stage, until: deadline, body: request.body, caller: caller)
     }
 
     /// Answers a read at once if the state is recent enough, and otherwise queues it for a read index.
@@ -185,13 +169,12 @@ extension Member {
     private func acceptBounded(
         _ request: ClientRequest, limit: Duration, _ address: RequestToken, _ deadline: Instant
     ) {
-        var read = BoundedReads.Read(
-            address: address, body: request.body, identity: request.identity, limit: limit,
-            deadline: min(deadline, context.now + limit))
-        read.credentials = request.credentials
-        if let age = rounds.enqueue(read, context) {
-            answer(request.body, to: address, of: request.caller, until: deadline, age)
+        if let age = rounds.age(within: limit, at: context.now) {
+            context.metrics.boundedReadsAtOnce += 1
+            return answer(request.body, to: address, of: request.caller, until: deadline, age)
         }
+        let read = pendingRead(request, address, .recentState(limit: limit), min(deadline, context.now + limit))
+        rounds.enqueue(read, within: limit, context)
     }
 
     /// Answers the reads whose read index has been applied, and those for which the state is new enough now.
@@ -199,49 +182,40 @@ extension Member {
         let isEarly = context.configuration.has(.readBeforeApplied)
         let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
         if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
-        for read in readable + rounds.takeEarlyRenewals(context) {
-            if case .leader(let response) = read.origin, case .lease(let request) = read.body {
-                leases.pass(response, to: LeaseWaiter(request, read), context)
-                continue
-            }
-            do throws(EtcdError) {
-                let identity: ClientIdentity = try context.authorizeAgain(read)
-                switch read.body {
-                // A large deletion is half applied. The list of a lease's keys cannot be read at an earlier revision,
-                // so the request waits for the next read index, which comes after the deletion.
-                case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read)
-                case .lease(let lease): leases.answer(LeaseWaiter(lease, read), context)
-                case .downgrade(let message):
-                    try versions.downgrade(message, to: read.address, read.deadline, context)
-                // This request has waited only to be checked against the newest users and roles, so it is dispatched
-                // now.
-                case let body where body.isChange || body.isAdministrative:
-                    guard read.deadline > context.now else { throw .timeout }
-                    var request = ClientRequest(
-                        callID: read.address.callID, body: body, deadline: read.readLimit,
-                        credentials: read.credentials ?? .none)
-                    request.identity = identity
-                    hasLateRequests = true
-                    try dispatch(request, read.address, read.deadline)
-                default:
-                    let caller: Caller = Caller(credentials: read.credentials ?? .none, identity: identity)
-                    answer(read.body, to: read.address, of: caller, until: read.readLimit)
-                }
-            } catch {
-                context.responses.refuse(read.address, error)
-            }
+        for id in readable + rounds.takeEarlyRenewals(context) {
+            guard let read = context.resume(id) else { continue }
+            do throws(EtcdError) { try continueAfterReadIndex(read) } catch { context.refuse(read, error) }
         }
-        for (read, age) in rounds.takeBounded(context) {
-            do throws(EtcdError) {
-                // Rights may have changed while the read waited.
-                var caller: Caller = Caller(credentials: read.credentials, identity: read.identity)
-                caller.identity = try context.identify(caller)
-                try context.authorize(read.body, caller.identity)
-                context.metrics.boundedReadsAfterRound += 1
-                answer(read.body, to: read.address, of: caller, until: read.deadline, age)
-            } catch {
-                context.responses.refuse(read.address, error)
-            }
+        for (id, age) in rounds.takeBounded(at: context.now) {
+            guard let read = context.resume(id), let body = read.body else { continue }
+            context.metrics.boundedReadsAfterRound += 1
+            answer(body, to: read.address, of: read.caller, until: read.deadline, age)
+        }
+        for id in rounds.takeExpiredBounded(at: context.now) { expire(id) }
+    }
+
+    /// Carries out a request whose read index has been applied, and whose rights have been checked again.
+    private func continueAfterReadIndex(_ read: PendingRequest) throws(EtcdError) {
+        guard let body = read.body, let caller = read.caller else { preconditionFailure("a read has no content") }
+        if case .rightsToLeaseKeys(let response) = read.stage {
+            return leases.pass(response, to: LeaseWaiter(read), context)
+        }
+        let readLimit = if case .readIndex(let limit) = read.stage { limit } else { read.deadline }
+        switch body {
+        // A large deletion is half applied. The list of a lease's keys cannot be read at an earlier revision, so the
+        // request waits for the next read index, which comes after the deletion.
+        case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read, context)
+        case .lease: leases.answer(LeaseWaiter(read), context)
+        case .downgrade(let message): try versions.downgrade(message, to: read.address, read.deadline, context)
+        // This request has waited only to be checked against the newest users and roles, so it is dispatched now.
+        case _ where body.isChange || body.isAdministrative:
+            guard read.deadline > context.now else { throw .timeout }
+            var request = ClientRequest(
+                callID: read.address.callID, body: body, deadline: readLimit, credentials: caller.credentials)
+            request.identity = caller.identity
+            hasLateRequests = true
+            try dispatch(request, read.address, read.deadline)
+        default: answer(body, to: read.address, of: caller, until: readLimit)
         }
     }
 
@@ -257,7 +231,7 @@ extension Member {
             ranges.answer(body, to: address, of: caller, until: deadline, age, context)
         case .status: answerStatus(to: address)
         case .memberList: answerMemberList(to: address)
-        case .leases: leases.lists.accept(address, of: caller, until: deadline)
+        case .leases: leases.lists.accept(address, of: caller, until: deadline, context)
         case .alarm(let bytes): answerAlarms(bytes, to: address)
         case .probe: context.responses.answer(address, with: [])
         case .auth(let operation): context.answer(operation, to: address)
@@ -289,8 +263,8 @@ extension Member {
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
         admission.writeBudget.begin(id, bytes: entry.count, at: context.now)
-        context.proposals.awaitingApply.insert(
-            id, isNested ? .nestedTxn(address) : .client(address), since: context.now, deadline: deadline)
+        context.awaitApply(
+            PendingRequest(address, .write(proposal: id, since: context.now, isNested: isNested), until: deadline))
     }
 
     /// Refuses a write whose outcome depends on a damaged page. The other members would apply it, but this member could

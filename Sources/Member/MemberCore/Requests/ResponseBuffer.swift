@@ -34,6 +34,15 @@ package struct RequestToken: Sendable, Hashable {
     }
 }
 
+extension ClientRequest {
+    /// Returns the destination of the response to this request, which the event loop `sink` has submitted.
+    func address(at sink: SinkID) -> RequestToken {
+        var address = RequestToken(sink: sink, callID: callID, client: client)
+        address.partSize = partSize
+        return address
+    }
+}
+
 /// Identifies a client by the event loop that receives its responses, and by its number there
 /// (``ClientRequest/client``).
 package struct ClientKey: Hashable, Sendable {

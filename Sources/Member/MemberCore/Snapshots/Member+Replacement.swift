@@ -97,7 +97,7 @@ extension Member {
         integrity.restartHashes(context)
         commits.isAbandoned = false
         defragmentation.storeReplaced(context)
-        compaction.refuseAll(.timeout, context)
+        compaction.abandon(.timeout, context)
         membershipReplaced(former)
         integrity.storeReplaced(origin: installed.index, context)
     }

@@ -9,7 +9,7 @@ internal import RaftCore
 
 /// A client's request for a copy, or a hash, of the backend file.
 package struct BackendCopyOrder: Sendable {
-    package var address: RequestToken
+    let id: PendingID
     /// The backend file is copied only once it holds the effects of the log entry with this index.
     package var index: LogIndex
     package var storageVersion: String
@@ -18,9 +18,6 @@ package struct BackendCopyOrder: Sendable {
     package var isToHash = false
     /// From this time on, the request fails if the disk is full and the backend file still lacks the entry at `index`.
     var fullDiskDeadline = Instant(nanoseconds: 0)
-    /// The requesting client. Its rights are checked again when the result is ready, because the file may by then hold
-    /// later changes.
-    var caller: Caller?
 }
 
 /// The backend thread's report that it has committed a batch.
@@ -172,11 +169,13 @@ struct BackendCommits {
         for address: RequestToken, of caller: Caller?, toHash: Bool, _ context: MemberContext
     ) throws(EtcdError) {
         guard copies.count + copiesInFlight < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
+        let id = context.pending.insert(
+            PendingRequest(address, .checkpoint, body: toHash ? .hash : .snapshot, caller: caller))
         copies.append(
             BackendCopyOrder(
-                address: address, index: context.applier.backend.consistentIndex,
+                id: id, index: context.applier.backend.consistentIndex,
                 storageVersion: context.storageVersion, isToHash: toHash,
-                fullDiskDeadline: context.now + DiskSpace.retryInterval * 2, caller: caller))
+                fullDiskDeadline: context.now + DiskSpace.retryInterval * 2))
     }
 
     /// Returns the clients' requests for copies of the backend file that can be served now, and answers those for its
@@ -184,7 +183,7 @@ struct BackendCommits {
     mutating func takeCopies(isDiskFull: Bool, _ context: MemberContext) -> [BackendCopyOrder] {
         guard !copies.isEmpty else { return [] }
         if context.hasDamagedPage {
-            refuseAll(context.damagedPageError, context)
+            refuseCopies(context.damagedPageError, context)
             return []
         }
         let committed = context.applier.backend.committedIndex
@@ -194,10 +193,11 @@ struct BackendCommits {
         var ready: [BackendCopyOrder] = []
         for order in copies where isDecided(order) {
             if order.index > committed {
-                context.responses.refuse(order.address, .fileBehindOnFullDisk)
+                context.refuse(order.id, .fileBehindOnFullDisk)
             } else if order.isToHash {
                 answerHash(order, context)
             } else {
+                context.pending.move(order.id, to: .fileCopy)
                 ready.append(order)
             }
         }
@@ -212,12 +212,10 @@ struct BackendCommits {
     /// Answers a request for the file's hash. Hashing a large file takes seconds, so the receiver of the response does
     /// it on a separate thread.
     private func answerHash(_ order: BackendCopyOrder, _ context: MemberContext) {
-        do throws(EtcdError) { try context.authorizeAgain(.hash, for: order.caller) } catch {
-            return context.responses.refuse(order.address, error)
-        }
+        guard let request = context.resume(order.id) else { return }
         let version = context.applier.backend.committedVersion
         let header = context.currentHeader
-        context.responses.answer(order.address) { () throws(EtcdError) in
+        context.responses.answer(request.address) { () throws(EtcdError) in
             do throws(BackendError) { return try version.hashResponse(header) } catch {
                 throw EtcdError(.internal, "martlet: cannot hash the backend: \(error)")
             }
@@ -232,20 +230,24 @@ struct BackendCommits {
         copiesInFlight -= 1
         switch copy {
         case .success(let copy):
-            do throws(EtcdError) { try context.authorizeAgain(.snapshot, for: order.caller) } catch {
-                copy.close()
-                return context.responses.refuse(order.address, error)
-            }
+            guard let request = context.resume(order.id) else { return copy.close() }
             context.responses.answer(
-                order.address, with: BackendSnapshot(copy: copy, storageVersion: order.storageVersion))
+                request.address, with: BackendSnapshot(copy: copy, storageVersion: order.storageVersion))
         case .failure(let error):
-            context.responses.refuse(
-                order.address, EtcdError(.internal, "martlet: cannot copy the backend: \(error)"))
+            context.refuse(order.id, EtcdError(.internal, "martlet: cannot copy the backend: \(error)"))
         }
     }
 
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for order in copies { context.responses.refuse(order.address, error) }
-        copies = []
+    /// Gives up a copy from `takeCopies` that the backend thread will not make, and returns its client if that waits.
+    mutating func abandonCopy(_ order: BackendCopyOrder, _ context: MemberContext) -> RequestToken? {
+        copiesInFlight -= 1
+        return context.pending.remove(order.id)?.address
     }
+
+    /// Refuses the requests that wait for a commit, because the backend file is damaged or its disk is stalled.
+    mutating func refuseCopies(_ error: EtcdError, _ context: MemberContext) {
+        for order in exchange(&copies, with: []) { context.refuse(order.id, error) }
+    }
+
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { copies.removeAll { !isWaiting($0.id) } }
 }

@@ -14,7 +14,7 @@ struct Compaction {
 
     /// The pending responses to physical compactions, ascending by revision. Each waits until the history is gone from
     /// the backend file. Until then a crash would restore that history, and a backup would contain it.
-    private var waiting: [(revision: Int64, address: RequestToken, message: [UInt8])] = []
+    private var waiting: [(revision: Int64, id: PendingID, message: [UInt8])] = []
     /// The start of the current removal of history, and the store's count of removed rows at that time.
     private var begun: (time: Instant, removedRows: Int)?
     private var automatic: AutoCompactor?
@@ -36,7 +36,8 @@ struct Compaction {
     /// Holds the response to an applied physical compaction until the history is gone from the file.
     mutating func applied(answering address: RequestToken, with message: [UInt8], _ context: MemberContext) {
         assert(!message.isEmpty, "the response to a compaction lacks its header")
-        waiting.append((context.applier.store.compactRevision, address, message))
+        let id = context.pending.insert(PendingRequest(address, .compaction))
+        waiting.append((context.applier.store.compactRevision, id, message))
     }
 
     /// Removes a batch of compacted history after each pause, and further batches in proportion to the latest writes.
@@ -124,12 +125,17 @@ struct Compaction {
     mutating func committed(_ context: MemberContext) {
         let removed = context.applier.store.removedRevision
         let done = waiting.prefix { $0.revision <= removed }
-        for answer in done { context.responses.answer(answer.address, with: answer.message[...]) }
+        for (_, id, message) in done {
+            if let request = context.resume(id) { context.responses.answer(request.address, with: message[...]) }
+        }
         waiting.removeFirst(done.count)
     }
 
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for answer in waiting { context.responses.refuse(answer.address, error) }
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { waiting.removeAll { !isWaiting($0.id) } }
+
+    /// Refuses the physical compactions, because their history will not be removed from the current backend file.
+    mutating func abandon(_ error: EtcdError, _ context: MemberContext) {
+        for (_, id, _) in waiting { context.refuse(id, error) }
         waiting = []
         begun = nil
     }

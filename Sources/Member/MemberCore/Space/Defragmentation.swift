@@ -30,11 +30,11 @@ struct Defragmentation {
     /// The total and used size of the backend file when the running defragmentation began.
     private var sizesBefore: (size: Int, inUse: Int) = (0, 0)
     /// The requests that are answered when the running defragmentation ends.
-    private var served: [RequestToken] = []
+    private var served: [PendingID] = []
     /// The requests that wait for a later defragmentation, because the running one may already have copied values that
     /// were compacted since. Each has the compaction revision at its arrival, and waits until that history is gone.
     /// They are in ascending order of revision.
-    private var waiting: [(address: RequestToken, revision: Int64)] = []
+    private var waiting: [(id: PendingID, revision: Int64)] = []
 
     var isRequested: Bool { !waiting.isEmpty }
     private var isCopying: Bool { if case .copying = stage { true } else { false } }
@@ -42,7 +42,8 @@ struct Defragmentation {
 
     mutating func accept(_ address: RequestToken, _ context: MemberContext) throws(EtcdError) {
         guard waiting.count < ClientLimits.awaitedCopies else { throw context.refusal(.maintenance) }
-        waiting.append((address, context.applier.store.compactRevision))
+        let id = context.pending.insert(PendingRequest(address, .defragmentation))
+        waiting.append((id, context.applier.store.compactRevision))
     }
 
     /// Returns whether the backend thread should run the next step now. It must not be called while the file is being
@@ -52,14 +53,16 @@ struct Defragmentation {
         // A damaged file cannot be defragmented. If copying has already begun, its next step fails and removes the
         // partial file.
         if context.hasDamagedPage, !isCopying {
-            refuseAll(context.damagedPageError, context)
+            for id in served + waiting.map(\.id) { context.refuse(id, context.damagedPageError) }
+            served = []
+            waiting = []
             stage = .idle
             return false
         }
         let backend: BufferedBackend = context.applier.backend
         let removed: Int64 = context.applier.store.removedRevision
         if case .idle = stage, let first = waiting.first, first.revision <= removed {
-            served = waiting.prefix { $0.revision <= removed }.map(\.address)
+            served = waiting.prefix { $0.revision <= removed }.map(\.id)
             waiting.removeFirst(served.count)
             stage = .awaitingCommit(backend.nextCommit)
         }
@@ -85,12 +88,14 @@ struct Defragmentation {
             context.applier.backend.move(to: version)
             context.metrics.defragmentation.observe((context.now - since).inSeconds)
             logEnd(took: context.now - since, context)
-            for address in served { context.responses.answer(address, with: []) }
+            for request in served.compactMap({ context.resume($0) }) {
+                context.responses.answer(request.address, with: [])
+            }
         case .failed(let error):
             context.log(.warn, "failed to defragment", ["error": "\(error)"])
             let refusal: EtcdError = EtcdError(
                 .unknown, "martlet: the file is unchanged; cannot write its copy: \(error)")
-            for address in served { context.responses.refuse(address, refusal) }
+            for id in served { context.refuse(id, refusal) }
         }
         stage = .idle
         served = []
@@ -99,16 +104,13 @@ struct Defragmentation {
     /// Restarts any defragmentation, because another member's database has replaced the backend file.
     mutating func storeReplaced(_ context: MemberContext) {
         if case .copying(_, hasStep: true) = stage { preconditionFailure("a step has followed the file's replacement") }
-        waiting = (served + waiting.map(\.address)).map { ($0, context.applier.store.compactRevision) }
+        waiting = (served + waiting.map(\.id)).map { ($0, context.applier.store.compactRevision) }
         stage = .idle
         served = []
     }
 
-    mutating func refuseAll(_ error: EtcdError, _ context: MemberContext) {
-        for address in served + waiting.map(\.address) { context.responses.refuse(address, error) }
-        served = []
-        waiting = []
-    }
+    /// Drops the ended requests that wait for a later defragmentation. The running one is finished in any case.
+    mutating func keep(where isWaiting: (PendingID) -> Bool) { waiting.removeAll { !isWaiting($0.id) } }
 
     // MARK: Log
 

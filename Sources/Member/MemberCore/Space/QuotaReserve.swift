@@ -36,7 +36,7 @@ struct QuotaReserve {
     /// The key prefix that the last "nearly full" warning blamed, and the earliest time for the next such warning.
     private var named: (prefix: [UInt8]?, until: Instant)?
     /// The progress of loading from disk the rows that are next counted towards their key prefixes.
-    var rows: AwaitedRead.Rows = .unchecked
+    var rows: ReadJob.Rows = .unchecked
 
     /// Returns nil unless the configuration has a quota and `--quota-policy=reserve`.
     init?(_ configuration: MemberConfiguration, now: Instant) {

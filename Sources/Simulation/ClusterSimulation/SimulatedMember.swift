@@ -26,6 +26,7 @@ package final class SimulatedMember {
     private let files: OpenFiles
     private let writer: WALWriter
     private var events: [MemberEvent] = []
+    private var ledger: RequestLedger = RequestLedger()
     private var logWork: [WALWork] = []
     /// The work that is queued for the backend thread, in order.
     private var backendWork: [BackendWriter.Work] = []
@@ -115,13 +116,31 @@ package final class SimulatedMember {
     /// Runs an extra iteration to collect the member's metrics, and returns them.
     package func metrics() -> MemberStatistics? {
         events.append(.statistics { _ in })
-        return core.iterate(&events, now: machineClock.now()).statistics.last?.value
+        return runCore().statistics.last?.value
+    }
+
+    /// Runs one iteration of the state machine, and checks that it has neither lost a call nor answered one twice.
+    private func runCore() -> MemberOutput {
+        // A member that has failed ignores further events; its event loops fail those calls themselves.
+        if !ledger.hasMemberFailed {
+            for case .requests(let requests, _) in events { ledger.accept(requests) }
+        }
+        let output = core.iterate(&events, now: machineClock.now())
+        do throws(RequestLedger.Violation) {
+            for (_, batch) in output.responses { try ledger.end(batch.responses.map(\.callID)) }
+            // Counting only the calls takes a search, which is needed only while watch requests wait too.
+            let waiting = core.waitingRequests == ledger.openCount ? ledger.openCount : core.waitingCalls
+            try ledger.reconcile(waiting: waiting, hasMemberFailed: output.failure != nil)
+        } catch {
+            preconditionFailure("member \(core.localID): \(error)")
+        }
+        return output
     }
 
     /// Lets the member's state machine process its pending events once. The resulting disk work stays queued until
     /// `writeLog` and `writeBackend` are called.
     package func iterate() {
-        var output = core.iterate(&events, now: machineClock.now())
+        var output = runCore()
         wakeAt = output.wakeAt
         for work in output.log { logWork.append(work) }
         if let batch = output.commit.take() { backendWork.append(.commit(batch)) }

@@ -20,6 +20,20 @@ import Testing
         #expect(table.remove(later)?.address == address(count))
     }
 
+    @Test("After a burst the table shrinks, even if it is never empty")
+    func shrinking() {
+        var table = PendingRequests()
+        let burst = (0..<10_000).map { table.insert(PendingRequest(address($0), .token)) }
+        for id in burst.dropLast() { _ = table.remove(id) }
+        table.shrink()
+        #expect(table.contains(burst[9_999]))
+        let later = table.insert(PendingRequest(address(10_000), .token))
+        _ = table.remove(burst[9_999])
+        table.shrink()
+        #expect(table.capacity == 1)
+        #expect(table.remove(later)?.address == address(10_000))
+    }
+
     @Test("A cancellation leaves a proposed write alone, and is kept for the reads of its transaction")
     func earlyCancellation() {
         var table = PendingRequests()

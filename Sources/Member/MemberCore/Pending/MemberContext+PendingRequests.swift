@@ -16,7 +16,7 @@ extension MemberContext {
     func resume(_ id: PendingID, checksRights: Bool = true, denial: EtcdError? = nil) -> PendingRequest? {
         guard var request = pending.remove(id) else { return nil }
         let rules = request.stage.rules
-        if request.isCancellable, pending.takeCancellation(of: request.address) {
+        if request.cancellation != .ignored, pending.takeCancellation(of: request.address) {
             refuse(request, .canceled)
             return nil
         }

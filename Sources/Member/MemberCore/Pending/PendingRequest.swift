@@ -109,8 +109,8 @@ package struct PendingRequest: Sendable {
     /// Whether the request concerns watches. It then has no call ID, and is answered by a message to its event loop.
     var isWatch: Bool { if case .watch? = body { true } else { false } }
 
-    /// Whether the request ends when its client cancels the call.
-    var isCancellable: Bool { stage.rules.isCancellable && !isWatch }
+    /// When the request ends if its client cancels the call.
+    var cancellation: StageRules.Cancellation { isWatch ? .ignored : stage.rules.cancellation }
 }
 
 extension PendingRequest.Stage {

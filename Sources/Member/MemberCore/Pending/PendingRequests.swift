@@ -20,7 +20,7 @@ package struct PendingID: Hashable, Comparable, Sendable {
 /// The member ends requests by their deadlines, by cancellation and when it stops, without asking the components
 /// (`Member+PendingRequests.swift`). A queue is told of that at once, or else skips the IDs of ended requests.
 package struct PendingRequests {
-    /// A table with more slots than this frees its memory when a tick finds it empty.
+    /// A table with more slots than this shrinks when most of them are free.
     private static let keptSlots: Int = 4096
 
     private var slots: [PendingRequest?] = []
@@ -28,16 +28,18 @@ package struct PendingRequests {
     private var serials: [UInt64] = []
     private var freeSlots: [Int] = []
     private var lastSerial: UInt64 = 0
-    /// The requests that a cancellation ends, by their addresses.
+    /// The requests that a cancellation ends at once, by their addresses.
     private var cancellable: [RequestToken: PendingID] = [:]
-    /// The cancelled calls that were not cancellable at that time. Such a call may still reach a stage in which it is,
-    /// as a long read does after its read index.
+    /// The cancelled calls that did not end at once. Such a call may still end at its turn, or reach a stage in which
+    /// it does, as a long read does after its read index.
     private var earlyCancellations: Set<RequestToken> = []
     /// No request has a deadline before this time.
     private var earliestDeadline: Instant = PendingRequest.noDeadline
 
     package init() {}
 
+    /// The number of slots, free or not, which a scan has to visit.
+    package var capacity: Int { slots.count }
     package var count: Int { slots.count - freeSlots.count }
 
     /// Returns the number of requests for which `isCounted` is true. Takes O(slots).
@@ -57,7 +59,7 @@ package struct PendingRequests {
             slots.append(nil)
             serials.append(0)
         }
-        if request.isCancellable { cancellable[request.address] = id }
+        if request.cancellation == .atOnce { cancellable[request.address] = id }
         earliestDeadline = min(earliestDeadline, request.deadline)
         serials[id.slot] = id.serial
         slots[id.slot] = request
@@ -69,15 +71,15 @@ package struct PendingRequests {
         guard contains(id), let request = slots[id.slot].take() else { return nil }
         serials[id.slot] = 0
         freeSlots.append(id.slot)
-        if request.isCancellable { cancellable[request.address] = nil }
+        if request.cancellation == .atOnce { cancellable[request.address] = nil }
         return request
     }
 
     /// Moves a request to another stage without changing its ID, or does nothing if it has ended. Both stages must
-    /// agree on whether they are cancellable.
+    /// treat a cancellation alike.
     mutating func move(_ id: PendingID, to stage: PendingRequest.Stage) {
         guard let former = self[id]?.stage else { return }
-        assert(former.rules.isCancellable == stage.rules.isCancellable, "a cancellation would miss the request")
+        assert(former.rules.cancellation == stage.rules.cancellation, "a cancellation would miss the request")
         slots[id.slot]?.stage = stage
     }
 
@@ -121,8 +123,8 @@ package struct PendingRequests {
         earliestDeadline <= now ? removeAll { $0.deadline <= now } : []
     }
 
-    /// Removes and returns the request of a cancelled call. If no such request is in a cancellable stage, it remembers
-    /// the cancellation for `takeCancellation` and returns nil.
+    /// Removes and returns the request of a cancelled call. If no such request ends at once, it remembers the
+    /// cancellation for `takeCancellation` and returns nil.
     package mutating func cancel(_ address: RequestToken) -> (id: PendingID, request: PendingRequest)? {
         if let id = cancellable[address] { return remove(id).map { (id, $0) } }
         // Most of these calls have already been answered, so the set is simply cleared when it is full.
@@ -131,20 +133,23 @@ package struct PendingRequests {
         return nil
     }
 
-    /// Returns whether a call was cancelled before it became cancellable, and forgets that cancellation.
+    /// Returns whether a call has been cancelled without ending at once, and forgets that cancellation.
     package mutating func takeCancellation(of address: RequestToken) -> Bool {
         !earlyCancellations.isEmpty && earlyCancellations.remove(address) != nil
     }
 
-    /// Frees the memory that a burst of requests has left behind, if no request waits. The member calls this once a
-    /// tick.
+    /// Frees the slots that a burst of requests has left behind, so that they cost neither memory nor the time of later
+    /// scans. The member calls this once a tick.
     package mutating func shrink() {
-        guard count == 0 else { return }
-        earlyCancellations = []
-        guard slots.count > Self.keptSlots else { return }
-        slots = []
-        serials = []
-        freeSlots = []
-        cancellable = [:]
+        if count == 0 { earlyCancellations = [] }
+        guard slots.count > Self.keptSlots, count < slots.count / 4 else { return }
+        let end = serials.lastIndex { $0 != 0 }.map { $0 + 1 } ?? 0
+        if end <= slots.count / 2 {
+            slots = Array(slots[..<end])
+            serials = Array(serials[..<end])
+            if cancellable.isEmpty { cancellable = [:] }
+        }
+        // Waiting requests cannot move. New ones take the lowest slots, so the table's end is free at a later tick.
+        freeSlots = serials.indices.reversed().filter { serials[$0] == 0 }
     }
 }

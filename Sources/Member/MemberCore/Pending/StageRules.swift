@@ -12,10 +12,19 @@ struct StageRules {
         case user
     }
 
+    /// When a request ends after its client has cancelled the call.
+    enum Cancellation {
+        /// The request goes on. Its work cannot be taken back, as with a proposal, or its wait is short.
+        case ignored
+        /// The request ends and leaves its queue at once.
+        case atOnce
+        /// The request ends when its turn comes. Its queue holds its bytes until then, and so it must still count
+        /// against the limits of the member and of its client.
+        case atItsTurn
+    }
+
     var rights: RightsCheck = .notNeeded
-    /// Whether a cancellation ends the request. Work that cannot be taken back, such as a proposal, is not cancelled.
-    /// Nor are short waits on the path of every read, which would have to be indexed by call ID.
-    var isCancellable: Bool = false
+    var cancellation: Cancellation = .ignored
     /// Whether costly work follows the wait. Such work does not begin after the deadline.
     var precedesWork: Bool = false
     /// Whether the request may go on waiting in a quarantined member, because its response depends on no stored key.
@@ -26,13 +35,13 @@ extension PendingRequest.Stage {
     /// The rules for this stage. The switch has no default, so that a new stage cannot be left out.
     @inline(__always) var rules: StageRules {
         switch self {
-        case .memberState: StageRules(isCancellable: true, outlastsQuarantine: true)
+        case .memberState: StageRules(cancellation: .atOnce, outlastsQuarantine: true)
         case .token: StageRules()
-        case .writeBudget: StageRules(isCancellable: true, precedesWork: true)
+        case .writeBudget: StageRules(cancellation: .atOnce, precedesWork: true)
 
         case .walWrite: StageRules()
         case .readIndex, .recentState: StageRules(rights: .credentials)
-        case .readSlice: StageRules(rights: .user, isCancellable: true, precedesWork: true)
+        case .readSlice: StageRules(rights: .user, cancellation: .atItsTurn, precedesWork: true)
 
         case .write: StageRules()
         case .membershipChange, .downgrade: StageRules(outlastsQuarantine: true)
@@ -41,11 +50,11 @@ extension PendingRequest.Stage {
         case .ownLeadership: StageRules(rights: .user)
         // `LeaseKeyLists` checks the right to each key that the leader has listed.
         case .rightsToLeaseKeys: StageRules()
-        case .nextLeaseList: StageRules(rights: .user, isCancellable: true, precedesWork: true)
-        case .leaseList, .leaseKeyList: StageRules(isCancellable: true)
+        case .nextLeaseList: StageRules(rights: .user, cancellation: .atOnce, precedesWork: true)
+        case .leaseList, .leaseKeyList: StageRules(cancellation: .atOnce)
 
         // An operator compares the hashes of a quarantined member with those of the others.
-        case .hash: StageRules(rights: .user, isCancellable: true, outlastsQuarantine: true)
+        case .hash: StageRules(rights: .user, cancellation: .atOnce, outlastsQuarantine: true)
         case .checkpoint: StageRules(rights: .user)
         case .fileCopy: StageRules(rights: .user, outlastsQuarantine: true)
         case .compaction: StageRules()

@@ -41,6 +41,7 @@ let configuration: Target.Dependency = .product(name: "Configuration", package: 
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
 let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
+let systemPackage: Target.Dependency = .product(name: "SystemPackage", package: "swift-system")
 let signals: Target.Dependency = .product(name: "UnixSignals", package: "swift-service-lifecycle")
 let yams: Target.Dependency = .product(name: "Yams", package: "Yams")
 
@@ -209,7 +210,8 @@ var targets: [Target] = [
         name: "martlet-bench",
         dependencies: [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore,
-            nioPosix, logging, arguments, .product(name: "Histogram", package: "hdrhistogram-swift"),
+            nioPosix, logging, arguments, subprocess, systemPackage,
+            .product(name: "Histogram", package: "hdrhistogram-swift"),
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),
     layer(
@@ -327,7 +329,7 @@ var targets: [Target] = [
             "MartletBolt", protobuf, yams,
         ], resources: [.embedInCode("Scenarios.yaml")]),
     .executableTarget(
-        name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", arguments],
+        name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", arguments, subprocess],
         path: "Sources/Commands/martlet-sim",
         swiftSettings: strict),
     .executableTarget(
@@ -565,6 +567,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2"),
+        .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         .package(url: "https://github.com/HdrHistogram/hdrhistogram-swift", from: "0.2.0"),
     ],

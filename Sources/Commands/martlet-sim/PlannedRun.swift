@@ -65,7 +65,7 @@ struct PlannedRun: Sendable {
 
     /// Returns a line with the seed, the git commit of the current directory, and the command that replays the run.
     func replayLine() async -> String {
-        let git = try? await Process.output(of: ["git", "describe", "--always", "--dirty"])
+        let git = try? await ProgramOutcome(running: ["git", "describe", "--always", "--dirty"])
         let commit =
             git.flatMap { $0.status == 0 ? $0.text.split(separator: "\n").last : nil }.map { ", commit \($0)" } ?? ""
         return "seed \(seed)\(commit); to repeat it: martlet-sim \(arguments.joined(separator: " "))"
@@ -75,7 +75,7 @@ struct PlannedRun: Sendable {
     func run(_ options: [String] = []) async -> Result {
         let program = Bundle.main.executablePath ?? CommandLine.arguments[0]
         do {
-            let result = try await Process.output(of: [program] + arguments + ["--quiet"] + options)
+            let result = try await ProgramOutcome(running: [program] + arguments + ["--quiet"] + options)
             return Result(
                 hasFailed: result.status != 0, end: "\(result.isSignalled ? "signal" : "status") \(result.status)",
                 output: result.text)

@@ -93,7 +93,9 @@ extension MartletBench {
                 \(ProcessInfo.processInfo.activeProcessorCount) cores, shared with the load generator; medians of \
                 \(rounds) rounds of \(seconds) s; \(keys) keys of \(valueSize) bytes; connections × streams.
                 """
-            var comparison: Comparison = Comparison(servers: try ["Martlet"] + peer.map(Self.title), method: method)
+            var titles: [String] = ["Martlet"]
+            for program in peer { titles.append(try await Self.title(of: program)) }
+            var comparison: Comparison = Comparison(servers: titles, method: method)
             var groups: [[Workload]] = []
             for workload in workloads {
                 if groups.last?[0].setting != workload.setting || !workload.setting.isShared { groups.append([]) }
@@ -130,7 +132,7 @@ extension MartletBench {
             async throws
         {
             let setting: Workload.Setting = group[0].setting
-            let members: MemberProcesses = try MemberProcesses(
+            let members: MemberProcesses = try await MemberProcesses(
                 URL(filePath: program).path, setting, in: data, firstPort: port)
             defer { members.stop() }
             let cluster: RunningCluster = try RunningCluster(members)
@@ -146,14 +148,8 @@ extension MartletBench {
         }
 
         /// Returns the column title for a server binary: a name such as "etcd 3.7.1" for etcd, and otherwise its path.
-        static func title(of program: String) throws -> String {
-            let process = Process()
-            let output = Pipe()
-            process.executableURL = URL(filePath: program)
-            process.arguments = ["--version"]
-            process.standardOutput = output
-            try process.run()
-            let text: String = String(decoding: try output.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+        static func title(of program: String) async throws -> String {
+            let text: String = try await ExternalProgram.output(of: program, ["--version"])
             guard text.contains("Go Version: go"), let version = text.prefixMatch(of: /etcd Version: (\S+)/) else {
                 return program
             }

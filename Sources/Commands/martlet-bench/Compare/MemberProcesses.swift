@@ -19,13 +19,13 @@ final class MemberProcesses {
     /// fails the benchmark, which then cleans up too. Two concurrent removals would each stop halfway.
     private static let ending: Mutex<Void> = Mutex(())
 
-    init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) throws {
+    init(_ program: String, _ setting: Workload.Setting, in parent: String, firstPort: Int) async throws {
         directory = URL(filePath: parent).appending(path: "martlet-bench-\(UUID())")
         self.program = program
         self.setting = setting
         self.firstPort = firstPort
         try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: false)
-        do { certificate = setting.isSecure ? try TestCertificate(in: directory) : nil } catch {
+        do { certificate = setting.isSecure ? try await TestCertificate(in: directory) : nil } catch {
             try? FileManager.default.removeItem(at: directory)
             throw error
         }
@@ -97,7 +97,7 @@ final class MemberProcesses {
             try FileManager.default.removeItem(at: directory.appending(path: "m\(member)"))
         }
         // Sync first, or the new members would stall while the device frees the blocks of the deleted files.
-        try Process.check(["sync", "--file-system", directory.path])
+        try await ExternalProgram.check(["sync", "--file-system", directory.path])
         for member in processes.indices { try start(member) }
     }
 
@@ -133,10 +133,10 @@ final class MemberProcesses {
     }
 
     /// Drops the members' files from the page cache. Mapped pages are not dropped, so stop the members first.
-    func evictFiles() throws {
-        try Process.check(["sync", "--file-system", directory.path])
+    func evictFiles() async throws {
+        try await ExternalProgram.check(["sync", "--file-system", directory.path])
         let evict: [String] = ["dd", "if={}", "iflag=nocache", "count=0", "status=none"]
-        try Process.check(["find", directory.path, "-type", "f", "-exec"] + evict + [";"])
+        try await ExternalProgram.check(["find", directory.path, "-type", "f", "-exec"] + evict + [";"])
     }
 
     /// Ends the members and removes their data.

@@ -47,7 +47,7 @@ enum Recovery {
         let name: String = isCold ? "cold start" : "warm start"
         return Workload(name: name, setting: Workload.Setting(isFilled: true, isShared: false)) { cluster, size in
             try await cluster.members.end(0, by: SIGTERM)
-            if isCold { try cluster.members.evictFiles() }
+            if isCold { try await cluster.members.evictFiles() }
             let elapsed: Duration = try await ContinuousClock().measure {
                 try cluster.members.start(0)
                 try await cluster.members.waitUntilServing(0, seconds: 1800)

@@ -120,7 +120,7 @@ final class RunningCluster {
                 _ = try await each.call(path: "/etcdserverpb.Maintenance/Hash", message: []).get()
             }
         }
-        try Process.check(["sync", "--file-system", members.directory.path])
+        try await ExternalProgram.check(["sync", "--file-system", members.directory.path])
         return DeviceUsage(under: members.directory.path)
     }
 

@@ -8,12 +8,12 @@ internal import MartletTLS
 struct TestCertificate {
     private let directory: String
 
-    init(in directory: URL) throws {
+    init(in directory: URL) async throws {
         self.directory = directory.path
         let request: [String] = ["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "7"]
-        try Process.check(
+        try await ExternalProgram.check(
             ["openssl"] + request + ["-keyout", path("ca.key"), "-out", path("ca.pem"), "-subj", "/CN=ca"])
-        try Process.check(
+        try await ExternalProgram.check(
             ["openssl"] + request + [
                 "-keyout", path("key.pem"), "-out", path("cert.pem"), "-subj", "/CN=bench", "-CA", path("ca.pem"),
                 "-CAkey", path("ca.key"), "-addext", "subjectAltName=IP:127.0.0.1", "-addext",

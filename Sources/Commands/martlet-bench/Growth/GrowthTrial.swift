@@ -33,7 +33,7 @@ struct GrowthTrial {
 
     /// Runs the trial on a new member, and returns its cost, or nil if the work has exceeded the time limit.
     func run(size: Int) async throws -> Cost? {
-        let members: MemberProcesses = try MemberProcesses(
+        let members: MemberProcesses = try await MemberProcesses(
             program, Workload.Setting(flags: Self.flags), in: directory, firstPort: firstPort)
         defer { members.stop() }
         let cluster: RunningCluster = try RunningCluster(members)
@@ -72,7 +72,7 @@ struct GrowthTrial {
         return try await cost(on: cluster) {
             var total: ToolCall.Usage = ToolCall.Usage()
             for call in calls {
-                let usage: ToolCall.Usage = try call.run(
+                let usage: ToolCall.Usage = try await call.run(
                     tool: Self.tool(of: program), port: cluster.ports[0], limit: limit, in: cluster.members.directory)
                 total.processorSeconds += usage.processorSeconds
                 total.peakBytes = max(total.peakBytes, usage.peakBytes)

@@ -33,7 +33,7 @@ struct ToolCall: Sendable {
     /// - Parameters:
     ///   - limit: how long a command may wait for the member.
     ///   - directory: the directory for the files with the input, the output and the measurement.
-    func run(tool: String, port: Int, limit: Duration, in directory: URL) throws -> Usage {
+    func run(tool: String, port: Int, limit: Duration, in directory: URL) async throws -> Usage {
         let inputFile: URL = directory.appending(path: "input")
         let outputFile: URL = directory.appending(path: "output")
         let usageFile: URL = directory.appending(path: "usage")
@@ -48,9 +48,9 @@ struct ToolCall: Sendable {
                 [tool, "--endpoints=\(url)", "--command-timeout=\(limit.components.seconds)s"]
                     + arguments.split(separator: " ").map(String.init)
             }
-        try Process.check(
+        try await ExternalProgram.check(
             ["time", "--format=%U %S %M", "--output=\(usageFile.path)"] + command,
-            input: FileHandle(forReadingFrom: inputFile), output: FileHandle(forWritingTo: outputFile))
+            input: inputFile, output: outputFile)
         let outputBytes: Int = try Data(contentsOf: outputFile).count
         guard outputBytes >= leastOutputBytes else {
             throw LoadFailure(description: "\(kind) has printed only \(outputBytes) bytes")

@@ -33,6 +33,9 @@ func endProcess(after time: Duration) {
 func restoreSignals() { for number in [SIGINT, SIGTERM] { signal(number, SIG_DFL) } }
 
 /// Runs a program without a shell and without input. The program gets `SIGTERM` when the task is cancelled.
+///
+/// swift-subprocess cannot do this. It closes the descriptors that a script passes to the program, and skips relative
+/// entries of `PATH`. In a static program it also needs `clone3`, which old container runtimes refuse with `EPERM`.
 /// - Returns: the program's exit code, or 255 if a signal has ended it.
 func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws -> Int32 {
     let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }

@@ -296,7 +296,7 @@ var targets: [Target] = [
             "MartletStreams", "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring",
             "MartletBackupRecording",
             "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
-            "MartletUsage", "MartletAdministration", "CMartletProcess",
+            "MartletUsage", "MartletAdministration", "CMartletProcess", signals,
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
     .executableTarget(
         name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],

@@ -1,23 +1,27 @@
 internal import Dispatch
 internal import FoundationEssentials
 internal import Glibc
+internal import MartletClient
 internal import MartletCommandSupport
+internal import NIOCore
+internal import NIOPosix
+internal import UnixSignals
 
 /// Runs `body`, and cancels it at `SIGINT` or `SIGTERM`.
 func untilSignal<Result: Sendable>(
     unless ignoresSignals: @escaping @Sendable () -> Bool = { false },
     _ body: @escaping @Sendable () async throws -> Result
 ) async throws -> Result {
-    let numbers: [Int32] = [SIGINT, SIGTERM]
-    for number in numbers { signal(number, SIG_IGN) }
+    // On Linux the sequence does not ignore its signals. Where it installs no handler, they would end the process.
+    for number in [SIGINT, SIGTERM] { signal(number, SIG_IGN) }
+    let signals: UnixSignalsSequence = await UnixSignalsSequence(trapping: .sigint, .sigterm)
     let task: Task<Result, any Error> = Task { try await body() }
-    let sources: [any DispatchSourceSignal] = numbers.map { number in
-        let source: any DispatchSourceSignal = DispatchSource.makeSignalSource(signal: number)
-        source.setEventHandler { if !ignoresSignals() { task.cancel() } }
-        source.resume()
-        return source
+    // The listener runs on an event loop, because on one core a `body` that never suspends takes Swift's only thread.
+    let executor: LoopExecutor = LoopExecutor.of(MultiThreadedEventLoopGroup.singleton.next())
+    let listener: Task<Void, Never> = Task(executorPreference: executor) {
+        for await _ in signals where !ignoresSignals() { task.cancel() }
     }
-    defer { for source in sources { source.cancel() } }
+    defer { listener.cancel() }
     return try await task.value
 }
 

@@ -90,8 +90,8 @@ var targets: [Target] = [
     .systemLibrary(name: "CMartletPrefetch", path: "Sources/Support/CPrefetch"),
     layer("MartletBolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CMartletPrefetch"]),
     layer("MartletBackend", at: "Sources/Storage/Backend", ["Base", "Platform", "MartletBolt", "MartletEtcdProto"]),
-    layer("MartletMVCC", at: "Sources/Storage/MVCC", ["Base", "MartletBackend", "MartletEtcdProto"]),
-    layer("MartletLeasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MartletMVCC"]),
+    layer("MartletMVCC", at: "Sources/Storage/MVCC", ["Base", "MartletBackend", "MartletEtcdProto", heap]),
+    layer("MartletLeasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MartletMVCC", heap]),
     layer("MartletIntegrity", at: "Sources/Member/Integrity", ["Base", "Platform", "MartletBackend", "MartletMVCC"]),
     layer(
         "MartletMembership", at: "Sources/Member/Membership", ["Base", "MartletBackend", "MartletEtcdProto", crypto]),
@@ -111,7 +111,7 @@ var targets: [Target] = [
             "MartletAdmission", "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch",
             "MartletLeasing",
             "MartletIntegrity", "MartletAuth", "MartletMembership",
-            "MartletApply", "MartletEtcdProto", protobuf,
+            "MartletApply", "MartletEtcdProto", protobuf, heap,
         ]),
     layer(
         "MartletMemberRuntime", at: "Sources/Member/MemberRuntime",

@@ -1,4 +1,5 @@
 internal import Base
+internal import HeapModule
 internal import MartletMVCC
 internal import Platform
 
@@ -15,7 +16,7 @@ struct InheritedLeases: Sendable {
 
     private let leases: [LeaseID: LeaseRecord]
     private var unsorted: Dictionary<LeaseID, LeaseRecord>.Index
-    private var sorted: MinHeap<End> = MinHeap()
+    private var sorted: Heap<End> = Heap()
     /// The leases that `step` must skip, because they were revoked or their timers were started out of order.
     private var taken: Set<LeaseID> = []
     /// The earliest expiry time that the next lease may get. It spreads out the expiry of many leases, so that they are

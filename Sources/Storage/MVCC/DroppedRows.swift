@@ -1,4 +1,5 @@
 internal import Base
+internal import HeapModule
 internal import MartletBackend
 
 /// A queue of the rows whose revisions a compaction has dropped from the index. The rows are removed from the file
@@ -7,7 +8,7 @@ struct DroppedRows: Sendable {
     /// The dropped revisions of frequently changed keys. These lists are too long to sort at once, so `sort(limit:)`
     /// does it later.
     private var unsorted: [ArraySlice<RevisionHistory.Entry>] = []
-    private var sorted: MinHeap<RevisionHistory.Entry> = MinHeap()
+    private var sorted: Heap<RevisionHistory.Entry> = Heap()
 
     mutating func add(_ entry: RevisionHistory.Entry) { sorted.insert(entry) }
 

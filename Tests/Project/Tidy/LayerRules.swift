@@ -23,7 +23,7 @@ struct LayerRules {
 
     /// A pure module may depend on other pure modules and on these, which do I/O only through `Platform`'s protocols.
     private static let usableByPure: Set<String> = [
-        "Base", "Platform", "MartletEtcdProto", "MartletBolt", "MartletMembership", "SwiftProtobuf",
+        "Base", "Platform", "MartletEtcdProto", "MartletBolt", "MartletMembership", "SwiftProtobuf", "HeapModule",
     ]
 
     /// A pure module must not contain these names, which reach time, randomness, concurrency or output.
@@ -55,7 +55,7 @@ struct LayerRules {
 
     private static let serverPackages: Set<String> = [
         "swift-nio", "swift-nio-ssl", "swift-protobuf", "swift-crypto", "swift-asn1", "swift-log",
-        "swift-distributed-tracing",
+        "swift-distributed-tracing", "swift-collections",
     ]
 
     private static let linkLimits: [LinkLimit] = [
@@ -69,10 +69,11 @@ struct LayerRules {
             targets: ["Checkers"], modules: ["Base", "CMartletCRC32C", "MartletEtcdProto"],
             packages: ["swift-protobuf"], reason: "the checkers share no logic with the store that they judge"),
         LinkLimit(
-            targets: ["MartletWAL", "MartletSnapshotStore", "MartletMVCC"], packages: ["swift-protobuf"],
-            reason: "`make quick` fetches no other package"),
+            targets: ["MartletWAL", "MartletSnapshotStore", "MartletMVCC"],
+            packages: ["swift-protobuf", "swift-collections"], reason: "`make quick` fetches no other package"),
         LinkLimit(
-            targets: ["MartletMemberRuntime"], packages: ["swift-protobuf", "swift-crypto", "swift-log"],
+            targets: ["MartletMemberRuntime"],
+            packages: ["swift-protobuf", "swift-collections", "swift-crypto", "swift-log"],
             excludedPaths: ["Sources/Network/", "Sources/Support/POSIX", "Sources/Support/PlatformLinux"],
             reason: "a member must also run on the simulator's disk, clock and network"),
         LinkLimit(

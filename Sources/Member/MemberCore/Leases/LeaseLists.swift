@@ -1,4 +1,5 @@
 internal import Base
+internal import HeapModule
 internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto
@@ -28,7 +29,7 @@ struct LeaseLists {
         /// The time from which each lease's remaining time to live is measured.
         let begun: Instant
         var unsorted: Dictionary<LeaseID, LeaseRecord>.Keys.Iterator
-        var sorted: MinHeap<End> = MinHeap()
+        var sorted: Heap<End> = Heap()
         var message: [UInt8] = []
     }
 

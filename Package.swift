@@ -133,7 +133,7 @@ var targets: [Target] = [
         ]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
-        ["Base", "Platform", "MartletPlatformLinux", "MartletTLSCore", crypto, asn1, nioCore, nioSSL, logging]),
+        ["Base", "Platform", "MartletPlatformLinux", "MartletTLSCore", crypto, asn1, x509, nioCore, nioSSL, logging]),
     layer(
         "MartletPeerTransport", at: "Sources/Network/PeerTransport",
         [

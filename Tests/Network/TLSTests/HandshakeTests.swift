@@ -265,6 +265,17 @@ import Testing
         }
     }
 
+    /// RFC 5280 section 4.1.2.5 demands UTCTime (tag 0x17) before 2050, and GeneralizedTime (tag 0x18) from then on.
+    @Test func ownCertificateChangesItsTimeFormatIn2050() throws {
+        let lastSecondOf2049: Int64 = 2_524_607_999
+        let made = try SelfSignedCertificate.make(
+            hosts: ["m.example"], years: 1, now: lastSecondOf2049, entropy: LinuxEntropy())
+        let base64: String = made.certificate.split(separator: "\n").dropFirst().dropLast().joined()
+        let bytes: Data = try #require(Data(base64Encoded: base64))
+        let validity = Data("\u{17}\u{0D}491231235959Z\u{18}\u{0F}20501231235959Z".utf8)
+        #expect(bytes.range(of: validity) != nil)
+    }
+
     @Test func badFilesAreNamed() async throws {
         try await TLSFiles.with("errors of files") { files in
             let other = try await files.authority.issue("other", commonName: "other")

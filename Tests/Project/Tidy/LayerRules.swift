@@ -47,7 +47,7 @@ struct LayerRules {
             "MartletDialing", "MartletConnections", "MartletClientAPI", "MartletProxy", "MartletServerCore",
             "MartletClient", "MartletTesting", "MartletAdministration", "MartletOperations", "MartletStreams",
             "MartletBackupStores", "MartletBackupRestoring", "MartletBackupRecording", "MartletCommandSupport",
-            "martlet", "martletctl", "martletutl",
+            "MartletTLS", "martlet", "martletctl", "martletutl",
         ],
         // The client imports it only where `FoundationEssentials` is missing. The other modules are not shipped.
         "Foundation": ["MartletClient", "Checkers", "ClusterSimulation", "martlet-sim", "martlet-bench"],
@@ -55,7 +55,7 @@ struct LayerRules {
 
     private static let serverPackages: Set<String> = [
         "swift-nio", "swift-nio-ssl", "swift-protobuf", "swift-crypto", "swift-asn1", "swift-log",
-        "swift-distributed-tracing", "swift-collections",
+        "swift-distributed-tracing", "swift-collections", "swift-certificates",
     ]
 
     private static let linkLimits: [LinkLimit] = [

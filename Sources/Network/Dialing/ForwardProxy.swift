@@ -30,8 +30,10 @@ package struct ForwardProxy: Sendable {
         scheme = url.scheme?.lowercased() ?? ""
         host = name.isEmpty ? "localhost" : name
         port = url.port ?? (scheme == "https" ? 443 : 80)
+        // The credentials are decoded into bytes, because a password need not be UTF-8. `URLComponents` has already
+        // validated the escapes.
         credentials = url.percentEncodedUser.map {
-            Data(Self.unescaped("\($0):\(url.percentEncodedPassword ?? "")")).base64EncodedString()
+            Data(PercentDecoder("\($0):\(url.percentEncodedPassword ?? "")".utf8).lenient()).base64EncodedString()
         }
         exceptions = value("NO_PROXY").lowercased().split(separator: ",").map { String($0).trimmingWhitespace }
     }
@@ -66,16 +68,6 @@ package struct ForwardProxy: Sendable {
         if address != nil { return SystemLookups.bytes(of: host) == address }
         let domain: String = host.hasPrefix("*.") ? String(host.dropFirst()) : host
         return domain.hasPrefix(".") ? name.hasSuffix(domain) : !domain.isEmpty && ".\(name)".hasSuffix(".\(domain)")
-    }
-
-    /// Decodes percent escapes into bytes, because a password need not be UTF-8. The URL parser has already validated
-    /// the escapes.
-    private static func unescaped(_ text: String) -> [UInt8] {
-        let parts: [Substring] = text.split(separator: "%", omittingEmptySubsequences: false)
-        return parts.dropFirst().reduce(into: Array(parts[0].utf8)) { bytes, part in
-            if let byte = UInt8(part.prefix(2), radix: 16) { bytes.append(byte) }
-            bytes += part.utf8.dropFirst(2)
-        }
     }
 
     private static func unbracketed(_ host: String) -> String {

@@ -21,19 +21,8 @@ enum QueryParameters {
     }
 
     private static func unescape(_ text: [UInt8]) throws(ValueError) -> [UInt8] {
-        var rest = text[...]
-        var bytes: [UInt8] = []
-        while let byte = rest.popFirst() {
-            guard byte == UInt8(ascii: "%") else {
-                bytes.append(byte == UInt8(ascii: "+") ? UInt8(ascii: " ") : byte)
-                continue
-            }
-            let digits: [UInt8] = Array(String(decoding: rest.prefix(2), as: UTF8.self).lowercased().utf8)
-            guard digits.count == 2, let escaped = Hexadecimal.bytes(digits[...]) else {
-                throw ValueError("% must be followed by two hexadecimal digits")
-            }
-            bytes += escaped
-            rest = rest.dropFirst(2)
+        guard let bytes = PercentDecoder(text, plusIsSpace: true).strict() else {
+            throw ValueError("% must be followed by two hexadecimal digits")
         }
         return bytes
     }

@@ -152,25 +152,18 @@ struct URLParts {
     private func decoded(_ text: ArraySlice<UInt8>, _ part: Part) throws(ServerURLError) -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.reserveCapacity(text.count)
-        var index = text.startIndex
-        while index < text.endIndex {
-            let byte = text[index]
-            guard byte == UInt8(ascii: "%") else {
+        for token in PercentDecoder(text) {
+            switch token {
+            case .plain(let byte):
                 if part == .host || part == .zone, byte < 0x80, !Self.isPlain(byte, in: part) {
                     throw refused("invalid character \"\(Unicode.Scalar(byte))\" in host name")
                 }
                 bytes.append(byte)
-                index += 1
-                continue
+            case .escaped(let byte, _) where Self.mayBeEncoded(byte, in: part):
+                bytes.append(byte)
+            case .escaped(_, let escape), .malformed(let escape):
+                throw refused("invalid URL escape \"\(String(decoding: escape, as: UTF8.self))\"")
             }
-            let escape = text[index...].prefix(3)
-            let digits = escape.dropFirst()
-            guard digits.count == 2, digits.allSatisfy({ Character(Unicode.Scalar($0)).isHexDigit }),
-                let value = UInt8(String(decoding: digits, as: UTF8.self), radix: 16),
-                Self.mayBeEncoded(value, in: part)
-            else { throw refused("invalid URL escape \"\(String(decoding: escape, as: UTF8.self))\"") }
-            bytes.append(value)
-            index += 3
         }
         return bytes
     }

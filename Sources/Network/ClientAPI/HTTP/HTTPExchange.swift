@@ -1,3 +1,4 @@
+internal import Base
 package import NIOHTTP1
 
 /// The parts of an HTTP request's head that the server uses for routing and access control.
@@ -30,12 +31,23 @@ package struct HTTPRequest: Sendable {
 
     /// Decodes the percent escapes of letters and digits, as Go does before it routes a request.
     private static func withPlainLetters(_ path: Substring) -> String {
-        String(
-            path.replacing(/%([0-9A-Fa-f]{2})/) { match in
-                let character = Character(Unicode.Scalar(UInt8(match.1, radix: 16) ?? 0))
-                return character.isASCII && (character.isLetter || character.isNumber)
-                    ? String(character) : String(match.0)
-            })
+        var bytes: [UInt8] = []
+        for token in PercentDecoder(path.utf8) {
+            switch token {
+            case .plain(let byte):
+                bytes.append(byte)
+            case .escaped(let byte, let text):
+                let character = Character(Unicode.Scalar(byte))
+                if character.isASCII && (character.isLetter || character.isNumber) {
+                    bytes.append(byte)
+                } else {
+                    bytes += text
+                }
+            case .malformed:
+                bytes.append(UInt8(ascii: "%"))
+            }
+        }
+        return String(decoding: bytes, as: UTF8.self)
     }
 
     /// The target to which Go's router would redirect a path with empty, `.` or `..` segments, or nil if the path is
@@ -78,6 +90,7 @@ package struct HTTPRequest: Sendable {
     package var path: Substring { target.prefix { $0 != "?" } }
 
     /// The query parameters, with their percent escapes decoded. A key without `=` has an empty value.
+    /// A malformed escape stays as it is written.
     package var query: [(key: String, value: String)] {
         guard let mark = target.firstIndex(of: "?") else { return [] }
         return target[target.index(after: mark)...].split(separator: "&").map { part in
@@ -89,21 +102,7 @@ package struct HTTPRequest: Sendable {
     package func values(of key: String) -> [String] { query.filter { $0.key == key }.map(\.value) }
 
     private static func unescape(_ text: Substring) -> String {
-        var out: [UInt8] = []
-        let bytes = Array(text.utf8)
-        var i = 0
-        while i < bytes.count {
-            if bytes[i] == UInt8(ascii: "%"), i + 2 < bytes.count,
-                let byte = UInt8(String(decoding: bytes[(i + 1)...(i + 2)], as: UTF8.self), radix: 16)
-            {
-                out.append(byte)
-                i += 3
-            } else {
-                out.append(bytes[i] == UInt8(ascii: "+") ? UInt8(ascii: " ") : bytes[i])
-                i += 1
-            }
-        }
-        return String(decoding: out, as: UTF8.self)
+        String(decoding: PercentDecoder(text.utf8, plusIsSpace: true).lenient(), as: UTF8.self)
     }
 }
 

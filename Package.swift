@@ -147,10 +147,11 @@ var targets: [Target] = [
     .systemLibrary(
         name: "CMartletZlib", path: "Sources/Support/CZlib", pkgConfig: "zlib",
         providers: [.apt(["zlib1g-dev"]), .brew(["zlib"])]),
+    layer("MartletGzip", at: "Sources/Support/Gzip", ["CMartletZlib"]),
     layer(
         "MartletHTTP2", at: "Sources/Network/HTTP2",
         [
-            "MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "CMartletZlib", nioCore, nioPosix,
+            "MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "MartletGzip", nioCore, nioPosix,
             nioHTTP1, logging,
         ]),
     layer(
@@ -161,7 +162,7 @@ var targets: [Target] = [
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
-            nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux",
+            nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux", "MartletGzip",
         ]),
     layer(
         "MartletOTLP", at: "Sources/Network/OTLP",
@@ -200,7 +201,7 @@ var targets: [Target] = [
         name: "martlet",
         dependencies: [
             "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletMemberCore", "MartletHTTP2",
-            "MartletServerCore", "CMartletProcess",
+            "MartletServerCore", "CMartletProcess", "MartletGzip",
             "MartletConnections", "MartletTLS", "MartletProxy", "CMartletLibYAML", nioCore, nioPosix, logging,
         ], path: "Sources/Commands/martlet", swiftSettings: strict),
     .executableTarget(
@@ -232,7 +233,7 @@ var targets: [Target] = [
         providers: [.apt(["libzstd-dev"]), .brew(["zstd"])]),
     layer(
         "MartletStreams", at: "Sources/Backup/Streams",
-        ["Base", "Platform", "MartletPlatformLinux", "CMartletZlib", "CMartletZstd", crypto]),
+        ["Base", "Platform", "MartletPlatformLinux", "MartletGzip", "CMartletZstd", crypto]),
     layer(
         "MartletOperations", at: "Sources/Operations/Operations",
         [
@@ -448,7 +449,7 @@ var targets: [Target] = [
         [
             "MartletAdmission", "Base", "MartletConnections", "MartletHTTP2", "HTTP2TestSupport", "TestSupport",
             nioCore, nioPosix,
-            nioEmbedded, nioHTTP1,
+            nioEmbedded, nioHTTP1, "MartletGzip",
         ]),
     tests(
         "ClientAPITests", in: "Network",
@@ -465,7 +466,7 @@ var targets: [Target] = [
         "MartletTests", in: "Commands",
         [
             "Base", "MartletMemberCore", "MartletMemberRuntime", "MartletPlatformLinux", "MartletTLS", "MartletHTTP2",
-            "MartletServerCore", "martlet", "TestSupport", logging,
+            "MartletGzip", "MartletServerCore", "martlet", "TestSupport", logging,
         ]),
     tests(
         "Conformance", in: "Systems",
@@ -521,7 +522,7 @@ var targets: [Target] = [
 if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
     let sanitizers: [String] = ["-sanitize=address,fuzzer"]
     let readers: [String] = [
-        "Base", "MartletEtcdProto", "MartletRaftProto", "MartletWAL", "MartletBolt", "MartletHTTP2",
+        "Base", "MartletEtcdProto", "MartletRaftProto", "MartletWAL", "MartletBolt", "MartletGzip", "MartletHTTP2",
     ]
     for target in targets where readers.contains(target.name) { target.swiftSettings?.append(.unsafeFlags(sanitizers)) }
     targets.append(
@@ -529,7 +530,7 @@ if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
             name: "martlet-fuzz",
             dependencies: [
                 "Base", "Platform", "MartletPlatformLinux", "PlatformSim", "RaftCore", "MartletWAL", "MartletBolt",
-                "MartletHTTP2", "HTTP2TestSupport", nioCore, nioEmbedded, nioHTTP1,
+                "MartletGzip", "MartletHTTP2", "HTTP2TestSupport", nioCore, nioEmbedded, nioHTTP1,
             ], path: "Tests/Helpers/martlet-fuzz", swiftSettings: strict, linkerSettings: [.unsafeFlags(sanitizers)]))
 }
 

@@ -1,3 +1,5 @@
+internal import MartletGzip
+
 /// Assembles one message from the payloads of DATA frames.
 ///
 /// A gRPC message is a prefix of five bytes (compressed flag, length as 32-bit big-endian) and the bytes themselves;

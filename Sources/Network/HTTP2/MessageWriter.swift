@@ -1,3 +1,4 @@
+internal import MartletGzip
 package import NIOCore
 
 /// Writes an outgoing message and its 5-byte prefix, split over as many DATA frames as needed.

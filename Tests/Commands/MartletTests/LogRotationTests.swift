@@ -1,7 +1,7 @@
 import Base
 import Foundation
 import Logging
-import MartletHTTP2
+import MartletGzip
 import MartletServerCore
 import TestSupport
 import Testing

@@ -1,4 +1,5 @@
 import HTTP2TestSupport
+import MartletGzip
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded

@@ -1,6 +1,7 @@
 import Base
 import HTTP2TestSupport
 import MartletConnections
+import MartletGzip
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded

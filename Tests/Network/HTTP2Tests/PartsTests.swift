@@ -1,4 +1,5 @@
 import Base
+import MartletGzip
 import MartletHTTP2
 import NIOCore
 import Testing

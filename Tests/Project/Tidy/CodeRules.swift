@@ -23,7 +23,7 @@ enum CodeRules {
         // The bytes of a key, for `Hasher`.
         "Sources/Operations/Operations/DatabaseFile+Inspection.swift",
         // The streams of zlib and zstd.
-        "Sources/Backup/Streams/GzipStream.swift",
+        "Sources/Support/Gzip/Gzip.swift", "Sources/Support/Gzip/Inflater.swift",
         "Sources/Backup/Streams/ZstdStream.swift",
         // The bytes of a key of swift-crypto.
         "Sources/Backup/Streams/AgeHeader.swift",

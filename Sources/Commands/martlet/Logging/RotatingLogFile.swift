@@ -2,7 +2,7 @@ internal import Base
 internal import Dispatch
 internal import Glibc
 internal import Logging
-internal import MartletHTTP2
+internal import MartletGzip
 internal import MartletPlatformLinux
 internal import Platform
 

@@ -1,3 +1,4 @@
+internal import MartletGzip
 internal import MartletHTTP2
 internal import NIOCore
 internal import NIOHTTP1

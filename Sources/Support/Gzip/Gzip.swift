@@ -1,6 +1,7 @@
 internal import CMartletZlib
 
-/// Compresses and decompresses the gzip format (RFC 1952) with zlib.
+/// Compresses and decompresses the gzip format (RFC 1952) with zlib, for data that is in memory as a whole.
+/// ``Inflater`` decompresses data that arrives in pieces.
 package enum Gzip {
     package enum Failure: Error {
         /// The decompressed data exceeds the caller's size limit. The value is the size that the gzip trailer states,
@@ -9,46 +10,30 @@ package enum Gzip {
         case corrupt(String)
     }
 
-    private static let chunkBytes = 16 << 10
+    private static let chunkBytes: Int = 16 << 10
     /// zlib's `windowBits` parameter: 15 selects the largest history buffer, and adding 16 selects the gzip wrapper.
-    private static let windowBits: Int32 = 15 + 16
+    static let windowBits: Int32 = 15 + 16
 
     /// - Throws: ``Failure/tooLarge(_:)`` as soon as more than `limit` bytes come out.
     package static func decompress(_ input: [UInt8], limit: Int) throws(Failure) -> [UInt8] {
-        var stream = z_stream()
-        guard inflateInit2_(&stream, windowBits, ZLIB_VERSION, Int32(MemoryLayout<z_stream>.size)) == Z_OK else {
-            throw .corrupt("zlib: out of memory")
-        }
-        defer { inflateEnd(&stream) }
+        let inflater = Inflater(outputBytes: chunkBytes)
         var output: [UInt8] = []
-        var chunk = [UInt8](repeating: 0, count: chunkBytes)
         var consumed = 0
         while true {
-            // SAFETY: both pointers are used only inside the closures, and zlib gets the counts of what they point at.
-            let (result, produced, read) = input.withUnsafeBufferPointer { source in
-                chunk.withUnsafeMutableBufferPointer { target in
-                    stream.next_in = UnsafeMutablePointer(mutating: source.baseAddress.map { $0 + consumed })
-                    stream.avail_in = UInt32(source.count - consumed)
-                    stream.next_out = target.baseAddress
-                    stream.avail_out = UInt32(target.count)
-                    let result = inflate(&stream, Z_NO_FLUSH)
-                    let produced = target.count - Int(stream.avail_out)
-                    return (result, produced, source.count - consumed - Int(stream.avail_in))
-                }
-            }
-            consumed += read
-            if output.count + produced > limit { throw .tooLarge(max(trailerSize(input), limit + 1)) }
-            output.append(contentsOf: chunk[..<produced])
-            switch result {
-            case Z_OK:
+            let step = inflater.step(input[consumed...])
+            consumed += step.consumed
+            if output.count + step.output.count > limit { throw .tooLarge(max(trailerSize(input), limit + 1)) }
+            output.append(contentsOf: step.output)
+            switch step.outcome {
+            case .advanced:
                 continue
-            case Z_STREAM_END:
+            case .memberEnded:
                 if consumed == input.count { return output }
                 // A gzip file may consist of several concatenated gzip streams. Start to read the next one.
-                guard inflateReset(&stream) == Z_OK else { throw .corrupt("gzip: invalid header") }
-            case Z_BUF_ERROR:
+                inflater.reset()
+            case .needsInput:
                 throw .corrupt("unexpected EOF")
-            default:
+            case .corrupt:
                 throw .corrupt(output.isEmpty && consumed <= 10 ? "gzip: invalid header" : "gzip: corrupt input")
             }
         }

@@ -1,9 +1,9 @@
-public import Base
+package import Base
 internal import MartletBackend
 internal import MartletMVCC
-public import MartletMemberCore
+package import MartletMemberCore
 internal import MartletMembership
-public import Platform
+package import Platform
 
 /// The database of a received snapshot is unusable.
 struct ReceivedDatabaseError: Error, CustomStringConvertible {
@@ -19,7 +19,7 @@ extension MemberConfiguration {
     ///   - received: keeps the key index for the installation.
     /// - Throws: why the database cannot be installed.
     /// - Complexity: O(size of the database).
-    public func checkReceivedDatabase(
+    package func checkReceivedDatabase(
         _ path: String, of index: LogIndex, on disk: any Disk, passwords: any Passwords,
         received: ReceivedIndex = ReceivedIndex()
     ) throws {

@@ -13,13 +13,13 @@ public struct MemberPlatform: Sendable {
     public var disk: any Disk
     public var clock: any Clock
     public var threads: any Threads
-    public var entropy: any Entropy
-    public var passwords: any Passwords
+    package var entropy: any Entropy
+    package var passwords: any Passwords
     /// The key index of a snapshot received from a leader. The peer transport builds the index while it verifies the
     /// snapshot, and the member reuses it for the installation.
     public let received: ReceivedIndex = ReceivedIndex()
 
-    public init(
+    package init(
         disk: any Disk, clock: any Clock, threads: any Threads, entropy: any Entropy, passwords: any Passwords
     ) {
         self.passwords = passwords

@@ -62,7 +62,7 @@ private func firstEightBytes(ofSHA1 bytes: [UInt8]) -> UInt64 {
 extension ClusterMember {
     /// The member as JSON, as in a row of the bucket `members` and in the context of a configuration change:
     /// `{"id":…,"peerURLs":[…],"isLearner":true,"name":"…","clientURLs":[…]}`. Empty fields are left out.
-    public var json: JSON {
+    package var json: JSON {
         var members: [JSON.Member] = [
             .init("id", .number(String(id.rawValue))),
             .init("peerURLs", .array(peerURLs.map(JSON.string))),
@@ -74,7 +74,7 @@ extension ClusterMember {
     }
 
     /// Decodes a member from the form that `json` writes. Unknown fields are ignored, and missing fields are empty.
-    public init(_ json: JSON) throws(MembershipError) {
+    package init(_ json: JSON) throws(MembershipError) {
         guard let id = json["id"]?.unsigned else {
             throw .malformedRecord("a member record without an ID: \(json.text)")
         }

@@ -1,13 +1,13 @@
 internal import Base
-public import Logging
+package import Logging
 internal import MartletAdmission
-public import MartletConnections
+package import MartletConnections
 internal import MartletHTTP2
 internal import MartletMemberCore
 package import MartletTLS
 public import NIOCore
 internal import NIOPosix
-public import Platform
+package import Platform
 internal import Synchronization
 public import Tracing
 
@@ -50,7 +50,7 @@ public final class ClientServer: Sendable {
         /// The callback that receives the audit log's lines, or nil to turn the audit log off.
         package var audit: AuditRecorder.Output?
         /// Returns the CPU time of each thread for `/debug/pprof/`. If this is nil, that page is not served.
-        public var threads: (@Sendable () -> [ThreadUsage])?
+        package var threads: (@Sendable () -> [ThreadUsage])?
         /// The timeout of the requests that the HTTP endpoints make to the member.
         public var requestTimeout = Duration.seconds(7)
         /// The origins of foreign web pages that may call the server. `*` allows all origins.
@@ -94,7 +94,7 @@ public final class ClientServer: Sendable {
     ///   - limit: the limit on the connections of all listeners together, or nil for as many as the system allows.
     ///   - authentication: how clients log in, once authentication is switched on.
     ///   - processStatistics: reads the metrics of the process for `/metrics`.
-    public init(
+    package init(
         configuration: Configuration, member: any MemberHandle, group: any EventLoopGroup,
         limit: ConnectionLimit? = nil, authentication: Authentication,
         processStatistics: @escaping @Sendable () -> ProcessStatistics, logger: Logger

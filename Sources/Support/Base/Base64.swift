@@ -1,6 +1,6 @@
 /// Base64 (RFC 4648): encodes with the standard alphabet and padding, decodes the standard and the URL-safe alphabet,
 /// with or without padding.
-public enum Base64 {
+package enum Base64 {
     private static let alphabet = Array("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
     private static let padding = UInt8(ascii: "=")
     /// The entry of ``values`` for a byte that is in neither alphabet.
@@ -16,7 +16,7 @@ public enum Base64 {
     }()
 
     /// Returns the number of bytes that `text` decodes to, or nil if its length is impossible for Base64.
-    public static func decodedCount(of text: Span<UInt8>) -> Int? {
+    package static func decodedCount(of text: Span<UInt8>) -> Int? {
         guard let characters = characters(of: text) else { return nil }
         return characters / 4 * 3 + characters % 4 * 3 / 4
     }
@@ -33,7 +33,7 @@ public enum Base64 {
 
     /// Appends the decoded bytes to `out`. O(characters).
     /// - Returns: false if `text` is not Base64; `out` then has undefined bytes appended.
-    public static func decode(_ text: Span<UInt8>, to out: inout [UInt8]) -> Bool {
+    package static func decode(_ text: Span<UInt8>, to out: inout [UInt8]) -> Bool {
         guard let count = characters(of: text) else { return false }
         let values = values
         var found: UInt8 = 0
@@ -66,7 +66,7 @@ public enum Base64 {
     /// O(characters).
     /// - Returns: nil for any other text.
     @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
-    public static func decodeWholeGroups(_ text: [UInt8]) -> [UInt8]? {
+    package static func decodeWholeGroups(_ text: [UInt8]) -> [UInt8]? {
         let text = text.filter { $0 != UInt8(ascii: "\n") && $0 != UInt8(ascii: "\r") }
         guard text.count % 4 == 0, !text.contains(UInt8(ascii: "-")), !text.contains(UInt8(ascii: "_")) else {
             return nil
@@ -76,7 +76,7 @@ public enum Base64 {
     }
 
     /// Appends the encoded text to `out`. O(bytes).
-    public static func encode(_ bytes: Span<UInt8>, to out: inout [UInt8]) {
+    package static func encode(_ bytes: Span<UInt8>, to out: inout [UInt8]) {
         let alphabet = alphabet
         let whole = bytes.count / 3 * 3
         var index = 0

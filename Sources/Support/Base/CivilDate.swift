@@ -1,12 +1,12 @@
 /// A day of the Gregorian calendar, in UTC.
-public struct CivilDate: Hashable, Sendable {
-    public var year: Int64
+package struct CivilDate: Hashable, Sendable {
+    package var year: Int64
     /// The month, from 1 to 12.
-    public var month: Int64
+    package var month: Int64
     /// The day of the month, from 1 to 31.
-    public var day: Int64
+    package var day: Int64
 
-    public init(year: Int64, month: Int64, day: Int64) {
+    package init(year: Int64, month: Int64, day: Int64) {
         self.year = year
         self.month = month
         self.day = day
@@ -14,7 +14,7 @@ public struct CivilDate: Hashable, Sendable {
 
     /// The date that is `days` after 1970-01-01. The calculation uses years that begin in March, so that the leap day
     /// comes last, and eras of 400 years, which all have 146,097 days.
-    public init(daysSince1970 days: Int64) {
+    package init(daysSince1970 days: Int64) {
         let shifted = days + 719_468
         let era = shifted.flooring(by: 146_097)
         let dayOfEra = shifted - era * 146_097
@@ -26,7 +26,7 @@ public struct CivilDate: Hashable, Sendable {
         year = yearOfEra + era * 400 + (month <= 2 ? 1 : 0)
     }
 
-    public var daysSince1970: Int64 {
+    package var daysSince1970: Int64 {
         let shiftedYear = month <= 2 ? year - 1 : year
         let era = shiftedYear.flooring(by: 400)
         let yearOfEra = shiftedYear - era * 400
@@ -38,7 +38,7 @@ public struct CivilDate: Hashable, Sendable {
 
 extension Int64 {
     /// The quotient, rounded towards negative infinity.
-    public func flooring(by divisor: Int64) -> Int64 {
+    package func flooring(by divisor: Int64) -> Int64 {
         self >= 0 ? self / divisor : (self - divisor + 1) / divisor
     }
 }

@@ -1,6 +1,6 @@
 /// A JSON value (RFC 8259), for modules that do not import Foundation. It is meant for small documents, such as member
 /// records, raft's `ConfState` and the v2 store in raft snapshots. Numbers keep their text, so 64-bit IDs stay exact.
-public enum JSON: Sendable, Equatable {
+package enum JSON: Sendable, Equatable {
     case null
     case bool(Bool)
     /// A number, kept as its text in the document.
@@ -10,40 +10,40 @@ public enum JSON: Sendable, Equatable {
     /// An object, with its members in the order of the document.
     case object([Member])
 
-    public struct Member: Sendable, Equatable {
-        public var name: String
-        public var value: JSON
+    package struct Member: Sendable, Equatable {
+        package var name: String
+        package var value: JSON
 
-        public init(_ name: String, _ value: JSON) {
+        package init(_ name: String, _ value: JSON) {
             self.name = name
             self.value = value
         }
     }
 
     /// The greatest nesting of arrays and objects that `parse` accepts.
-    public static let depthLimit = 64
+    package static let depthLimit = 64
 }
 
 extension JSON {
     /// The member called `name` of an object, the last one if there are several; nil otherwise. O(members).
-    public subscript(name: String) -> JSON? {
+    package subscript(name: String) -> JSON? {
         guard case .object(let members) = self else { return nil }
         return members.last { $0.name == name }?.value
     }
 
-    public var string: String? { if case .string(let s) = self { s } else { nil } }
-    public var bool: Bool? { if case .bool(let b) = self { b } else { nil } }
-    public var array: [JSON]? { if case .array(let a) = self { a } else { nil } }
-    public var members: [Member]? { if case .object(let m) = self { m } else { nil } }
+    package var string: String? { if case .string(let s) = self { s } else { nil } }
+    package var bool: Bool? { if case .bool(let b) = self { b } else { nil } }
+    package var array: [JSON]? { if case .array(let a) = self { a } else { nil } }
+    package var members: [Member]? { if case .object(let m) = self { m } else { nil } }
     /// The value as an unsigned integer up to 2^64 − 1; nil for fractions, exponents and negative numbers.
-    public var unsigned: UInt64? { if case .number(let text) = self { UInt64(text) } else { nil } }
+    package var unsigned: UInt64? { if case .number(let text) = self { UInt64(text) } else { nil } }
 }
 
 // MARK: - Writing
 
 extension JSON {
     /// The value as JSON text without white space. Like Go's encoder by default, it escapes `<`, `>` and `&`.
-    public var text: String {
+    package var text: String {
         var out = ""
         write(to: &out)
         return out
@@ -75,7 +75,7 @@ extension JSON {
     }
 
     /// Appends `value` in quotes, escaped as Go's encoder does.
-    public static func quote(_ value: String, to out: inout String) {
+    package static func quote(_ value: String, to out: inout String) {
         out += "\""
         for scalar in value.unicodeScalars {
             switch scalar {
@@ -111,7 +111,7 @@ public struct JSONError: Error, Equatable, Sendable, CustomStringConvertible {
 extension JSON {
     /// Parses one document; only white space may follow. O(bytes).
     @available(macOS 26, iOS 26, tvOS 26, watchOS 26, visionOS 26, *)
-    public static func parse(_ bytes: some Sequence<UInt8>) throws(JSONError) -> JSON {
+    package static func parse(_ bytes: some Sequence<UInt8>) throws(JSONError) -> JSON {
         let bytes = Array(bytes)
         var cursor = JSONCursor()
         let value = try JSON(&cursor, in: bytes.span, depth: 0)

@@ -1,10 +1,10 @@
 /// Formats and parses RFC 3339 timestamps, such as `2026-11-23T22:26:06.123456Z`.
-public enum RFC3339 {
+package enum RFC3339 {
     /// Appends a time in UTC.
     /// - Parameters:
     ///   - microseconds: since 1970-01-01; the year must have at most four digits.
     ///   - fractionDigits: how many digits of the second's fraction are written, 1…6; the others are cut off.
-    public static func append(microseconds: Int64, fractionDigits: Int = 6, to text: inout [UInt8]) {
+    package static func append(microseconds: Int64, fractionDigits: Int = 6, to text: inout [UInt8]) {
         precondition((1...6).contains(fractionDigits), "a fraction of \(fractionDigits) digits")
         let day = microseconds.flooring(by: 86_400_000_000)
         let date = CivilDate(daysSince1970: day)
@@ -37,7 +37,7 @@ public enum RFC3339 {
 
     /// Formats a time in UTC, with millisecond precision.
     /// - Parameter milliseconds: since 1970-01-01.
-    public static func text(milliseconds: Int64) -> String {
+    package static func text(milliseconds: Int64) -> String {
         var text: [UInt8] = []
         append(microseconds: milliseconds * 1000, fractionDigits: 3, to: &text)
         return String(decoding: text, as: UTF8.self)
@@ -45,7 +45,7 @@ public enum RFC3339 {
 
     /// Parses a timestamp into milliseconds since 1970-01-01; returns nil if it is invalid. The fraction may have any
     /// number of digits. The zone may be an offset, because Go writes local time.
-    public static func milliseconds(of text: String) -> Int64? {
+    package static func milliseconds(of text: String) -> Int64? {
         var rest = text[...]
         func number(_ digits: Int, then separator: Character? = nil) -> Int64? {
             let part = rest.prefix(digits)

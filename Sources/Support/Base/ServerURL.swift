@@ -4,25 +4,25 @@
 /// The result must be exactly Go's, because member IDs are hashes of these texts, and because etcd panics on a URL that
 /// it cannot parse, at apply and at every start. Where Go's releases differ, the strictest rule applies. See
 /// docs/internals/compatibility.md.
-public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
+package struct ServerURL: Sendable, Hashable, CustomStringConvertible {
     /// The URL's scheme, in lower case.
-    public let scheme: String
+    package let scheme: String
     /// The host name or address, without the brackets of IPv6. For `unix` and `unixs` it is the socket's path.
-    public let host: String
+    package let host: String
     /// The port number; 0 if the URL has none, and for Unix sockets.
-    public let port: Int
+    package let port: Int
     /// The URL as Go formats it: the scheme in lower case, the rest as given, percent-encoded where necessary.
-    public let description: String
+    package let description: String
     /// Whether every release of etcd accepts this URL. etcd 3.4, and 3.5 before 3.5.13, accept a Unix socket only as
     /// `unix://host:port`.
-    public let isReadByAllReleases: Bool
+    package let isReadByAllReleases: Bool
 
-    public var isUnixSocket: Bool { scheme == "unix" || scheme == "unixs" }
-    public var isSecure: Bool { scheme == "https" || scheme == "unixs" }
+    package var isUnixSocket: Bool { scheme == "unix" || scheme == "unixs" }
+    package var isSecure: Bool { scheme == "https" || scheme == "unixs" }
 
     /// Parses a URL, ignoring white space around it.
     /// - Throws: an error with the same message as etcd's.
-    public init(_ text: String) throws(ServerURLError) {
+    package init(_ text: String) throws(ServerURLError) {
         let trimmed = text.trimmingWhitespace
         let parts = try URLParts(trimmed)
         guard ["http", "https", "unix", "unixs"].contains(parts.scheme) else {
@@ -50,7 +50,7 @@ public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
     }
 
     /// Parses a comma-separated list. The result is sorted and without duplicates, as in etcd.
-    public static func list(_ text: String) throws(ServerURLError) -> [ServerURL] {
+    package static func list(_ text: String) throws(ServerURLError) -> [ServerURL] {
         var urls: [ServerURL] = []
         for part in text.split(separator: ",", omittingEmptySubsequences: false) {
             let url = try ServerURL(String(part))
@@ -60,27 +60,27 @@ public struct ServerURL: Sendable, Hashable, CustomStringConvertible {
     }
 
     /// Whether the host is a loopback address, to which only processes on this machine can connect.
-    public var isLoopback: Bool {
+    package var isLoopback: Bool {
         host == "localhost" || host == "::1" || (host.hasPrefix("127.") && IPAddress.isValid(host))
     }
 
     /// `host:port` as log lines and errors write it; the path for a Unix socket.
-    public var address: String {
+    package var address: String {
         if isUnixSocket { return host }
         return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
 }
 
 /// The error for a text that is not a valid server URL.
-public struct ServerURLError: Error, Equatable, CustomStringConvertible {
-    public let description: String
+package struct ServerURLError: Error, Equatable, CustomStringConvertible {
+    package let description: String
     init(_ description: String) { self.description = description }
 }
 
 /// Distinguishes numeric addresses from host names without a system call.
-public enum IPAddress {
+package enum IPAddress {
     /// Whether a text is an IPv4 address, or an IPv6 address with or without a zone.
-    public static func isValid(_ text: String) -> Bool { isIPv4(text[...]) || isIPv6(text[...]) }
+    package static func isValid(_ text: String) -> Bool { isIPv4(text[...]) || isIPv6(text[...]) }
 
     private static func isIPv4(_ text: Substring) -> Bool {
         let parts = text.split(separator: ".", omittingEmptySubsequences: false)
@@ -118,7 +118,7 @@ public enum IPAddress {
 
 extension String {
     /// The text without Unicode white space at both ends.
-    public var trimmingWhitespace: String {
+    package var trimmingWhitespace: String {
         guard let first = unicodeScalars.firstIndex(where: { !$0.properties.isWhitespace }),
             let last = unicodeScalars.lastIndex(where: { !$0.properties.isWhitespace })
         else { return "" }

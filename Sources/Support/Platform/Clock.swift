@@ -30,6 +30,6 @@ public protocol Clock: Sendable {
 }
 
 /// Non-reproducible random numbers, for seeds and IDs.
-public protocol Entropy: Sendable {
+package protocol Entropy: Sendable {
     func random() -> UInt64
 }

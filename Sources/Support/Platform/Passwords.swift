@@ -1,5 +1,5 @@
 /// Hashes and verifies passwords with bcrypt, which etcd uses to store them.
-public protocol Passwords: Sendable {
+package protocol Passwords: Sendable {
     /// Returns the bcrypt hash of a password, as text that begins with `$2a$`. Bytes after the 72nd are ignored. The
     /// same arguments give the same hash on every machine.
     /// - Parameters:

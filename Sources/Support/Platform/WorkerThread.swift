@@ -5,7 +5,7 @@ internal import Synchronization
 ///
 /// The thread calls its `body` closure with all elements that have arrived since the last call. `body` may return a
 /// deadline, at which it is called again even with an empty batch.
-public final class WorkerThread<Element: Sendable>: Sendable {
+package final class WorkerThread<Element: Sendable>: Sendable {
     private let mailbox: Mailbox<Element>
     private let parker: any Parking
     private let stopping: StopFlag
@@ -15,7 +15,7 @@ public final class WorkerThread<Element: Sendable>: Sendable {
     ///   - name: the thread's name; the kernel keeps 15 bytes.
     ///   - body: runs on the thread, which owns its captures. Elements that it leaves in the batch are dropped. Returns
     ///     when to call it again even if nothing arrives; nil for never.
-    public init(
+    package init(
         named name: String, threads: any Threads, clock: any Clock,
         body: sending @escaping (_ batch: inout [Element]) -> Instant?
     ) throws(DiskError) {
@@ -57,12 +57,12 @@ public final class WorkerThread<Element: Sendable>: Sendable {
     }
 
     /// Passes an element to the thread. The element is dropped only if `stop` has been called.
-    public func post(_ element: consuming sending Element) {
+    package func post(_ element: consuming sending Element) {
         if mailbox.post(contentsOf: CollectionOfOne(element)) { parker.unpark() }
     }
 
     /// Refuses further elements, lets the thread process those already queued, and joins the thread.
-    public func stop() {
+    package func stop() {
         mailbox.close()
         stopping.set()
         parker.unpark()

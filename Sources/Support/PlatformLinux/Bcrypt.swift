@@ -1,11 +1,11 @@
 internal import CMartletCrypt
-public import Platform
+internal import Platform
 
 /// Hashes passwords with the bcrypt of libxcrypt, which Debian and Fedora install for their own logins.
-public struct LinuxPasswords: Passwords {
-    public init() {}
+package struct LinuxPasswords: Passwords {
+    package init() {}
 
-    public func bcrypt(_ password: [UInt8], salt: [UInt8], cost: Int) -> [UInt8]? {
+    package func bcrypt(_ password: [UInt8], salt: [UInt8], cost: Int) -> [UInt8]? {
         guard salt.count == 16, (4...31).contains(cost), !password.contains(0) else { return nil }
         let random = salt.map { CChar(bitPattern: $0) }
         var setting = [CChar](repeating: 0, count: Int(CRYPT_GENSALT_OUTPUT_SIZE))
@@ -19,7 +19,7 @@ public struct LinuxPasswords: Passwords {
         return made ? crypt(password, setting) : nil
     }
 
-    public func isRight(_ password: [UInt8], _ text: [UInt8]) -> Bool {
+    package func isRight(_ password: [UInt8], _ text: [UInt8]) -> Bool {
         // etcd stores no other kinds of hashes.
         guard text.starts(with: "$2".utf8), !text.contains(0), !password.contains(0),
             let made = crypt(password, text.map { CChar(bitPattern: $0) } + [0]), made.count == text.count

@@ -19,10 +19,10 @@ public struct LinuxClock: Clock {
 }
 
 /// The kernel's random numbers (`getrandom`, through the standard library).
-public struct LinuxEntropy: Entropy {
-    public init() {}
+package struct LinuxEntropy: Entropy {
+    package init() {}
 
-    public func random() -> UInt64 {
+    package func random() -> UInt64 {
         var generator = SystemRandomNumberGenerator()
         return generator.next()
     }

@@ -1,10 +1,10 @@
 internal import Glibc
-public import Platform
+package import Platform
 
 /// Reads the process's statistics from `/proc`.
 extension ProcessStatistics {
     /// Returns the process's current statistics, at the cost of a few system calls.
-    public static func current() -> ProcessStatistics {
+    package static func current() -> ProcessStatistics {
         var result = ProcessStatistics()
         result.readStat(text("/proc/self/stat"), bootTime: bootTime(text("/proc/stat")))
         result.readNetwork(text("/proc/self/net/dev"))
@@ -24,7 +24,7 @@ extension ProcessStatistics {
     }
 
     /// Returns the CPU time of each running thread, ordered by thread ID.
-    public static func threads() -> [ThreadUsage] {
+    package static func threads() -> [ThreadUsage] {
         let ids = ((try? LinuxDisk().list("/proc/self/task")) ?? []).compactMap { Int($0) }.sorted()
         return ids.compactMap { id in
             let stat = text("/proc/self/task/\(id)/stat")

@@ -1,4 +1,4 @@
-public import Platform
+package import Platform
 
 /// The configuration of how a server's clients log in, and how they authenticate afterwards.
 public struct Authentication: Sendable {
@@ -18,5 +18,5 @@ public struct Authentication: Sendable {
     public var takesCertificateNames = false
     let passwords: any Passwords
 
-    public init(passwords: any Passwords) { self.passwords = passwords }
+    package init(passwords: any Passwords) { self.passwords = passwords }
 }

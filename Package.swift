@@ -275,7 +275,7 @@ var targets: [Target] = [
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
             "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", "MartletTLSCore", protobuf, nioCore, nioPosix,
-            nioSSL, logging,
+            nioHTTP1, nioSSL, logging,
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",

@@ -2,8 +2,6 @@ internal import Base
 internal import MartletConnections
 internal import MartletTLS
 internal import NIOCore
-internal import NIOHTTP1
-internal import NIOPosix
 
 /// Fetches a member's `/metrics`, which etcd's proxy serves as its own. Used on its event loop.
 final class MemberMetrics {
@@ -49,51 +47,13 @@ final class MemberMetrics {
 
     private func page(at url: ServerURL) -> EventLoopFuture<String?> {
         let tls = url.isSecure ? endpoints.http1TLS : nil
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(Self.timeout)
-        let prepare: @Sendable (any Channel) -> EventLoopFuture<Void> = { channel in
-            (tls?.ready(on: channel.eventLoop) ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
-                try tls?.install(on: channel, host: url.host)
-                try channel.pipeline.syncOperations.addHTTPClientHandlers()
+        let call = HTTPCall("/metrics", timeout: Self.timeout, maxBodyBytes: Self.maxPageBytes)
+        let response: EventLoopFuture<HTTPCall.Response> =
+            call.send(to: url, for: url.isSecure ? .https : nil, on: loop) { channel in
+                (tls?.ready(on: channel.eventLoop) ?? channel.eventLoop.makeSucceededVoidFuture()).flatMapThrowing {
+                    if let tls { try tls.install(on: channel, host: url.host) }
+                }
             }
-        }
-        let connected =
-            url.isUnixSocket
-            ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)
-            : bootstrap.dial(url.host, port: url.port, on: loop, for: url.isSecure ? .https : nil, prepare: prepare)
-        return connected.flatMap { channel in
-            let page = channel.eventLoop.makePromise(of: String?.self)
-            do {
-                try channel.pipeline.syncOperations.addHandlers(
-                    NIOHTTPClientResponseAggregator(maxContentLength: Self.maxPageBytes), PageReader(page))
-            } catch {
-                page.fail(error)
-            }
-            let host = url.isUnixSocket ? "localhost" : url.address
-            let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/metrics", headers: ["Host": host])
-            channel.write(HTTPClientRequestPart.head(head), promise: nil)
-            channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
-            let timer = channel.eventLoop.scheduleTask(in: Self.timeout) { page.succeed(nil) }
-            return page.futureResult.always { _ in
-                timer.cancel()
-                channel.close(promise: nil)
-            }
-        }
+        return response.map { $0.status == 200 && !$0.body.isEmpty ? String(decoding: $0.body, as: UTF8.self) : nil }
     }
-}
-
-/// Completes the promise with the body of a successful response, or with nil.
-private final class PageReader: ChannelInboundHandler {
-    typealias InboundIn = NIOHTTPClientResponseFull
-
-    private let page: EventLoopPromise<String?>
-
-    init(_ page: EventLoopPromise<String?>) { self.page = page }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        let response = unwrapInboundIn(data)
-        page.succeed(response.head.status == .ok ? response.body.map { String(buffer: $0) } : nil)
-    }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { page.succeed(nil) }
-    func channelInactive(context: ChannelHandlerContext) { page.succeed(nil) }
 }

@@ -4,6 +4,7 @@ package import MartletClient
 internal import MartletConnections
 internal import MartletTLSCore
 internal import NIOCore
+internal import NIOHTTP1
 internal import NIOPosix
 internal import NIOSSL
 
@@ -15,7 +16,7 @@ package struct MemberHTTP: Sendable {
         package var body: [UInt8]
     }
 
-    /// The maximum size of a response, in bytes.
+    /// The maximum size of a response's body, in bytes.
     private static let largestResponse: Int = 64 << 20
 
     let url: ServerURL
@@ -42,18 +43,15 @@ package struct MemberHTTP: Sendable {
         guard token?.utf8.allSatisfy({ (0x20..<0x7F).contains($0) }) ?? true else {
             throw AdministrationError("the token has characters that no token has")
         }
-        // HTTP/1.0 keeps the parser simple: its response is not chunked, and ends when the connection closes.
-        let head: String =
-            "\(method) \(target) HTTP/1.0\r\nHost: \(url.isUnixSocket ? "localhost" : url.address)\r\n"
-            // Members restrict the host names that web pages may use. This header, which no page's script can set,
-            // exempts the request from that check.
-            + "Sec-Martlet-Tool: 1\r\n"
-            + (token.map { "Authorization: \($0)\r\n" } ?? "")
-            + (body.map { "Content-Type: \($0.type)\r\nContent-Length: \($0.text.utf8.count)\r\n" } ?? "") + "\r\n"
-        let received: Received = try await exchange(
-            head + (body?.text ?? ""), settings.tls ?? .init(), within: timeout ?? settings.timeout)
-        if let response = Self.response(received.bytes), !received.isCut { return response }
-        throw received.error ?? AdministrationError("no response in HTTP")
+        var call: HTTPCall = makeCall(target, within: timeout ?? settings.timeout)
+        call.method = HTTPMethod(rawValue: method)
+        if let token { call.headers.add(name: "Authorization", value: token) }
+        if let body {
+            call.headers.add(name: "Content-Type", value: body.type)
+            call.body = body.text
+        }
+        let response: HTTPCall.Response = try await perform(call, settings.tls ?? .init())
+        return Response(status: response.status, body: response.body)
     }
 
     /// Returns the expiry of the certificate that the port presents, in seconds since 1970, whether or not it is
@@ -61,21 +59,20 @@ package struct MemberHTTP: Sendable {
     package func certificateExpiry() async throws -> Int {
         var tls: EtcdClient.TLS = settings.tls ?? .init()
         tls.unsafeSkipsVerification = true
-        let received: Received = try await exchange("GET /version HTTP/1.0\r\n\r\n", tls, within: settings.timeout)
-        if let expiry = received.expiry { return expiry }
-        throw received.error ?? AdministrationError("no certificate")
+        let expiry: EventLoopPromise<Int> = MultiThreadedEventLoopGroup.singleton.next().makePromise()
+        // A promise keeps its first result, so the failures below count only if no certificate has been seen.
+        do {
+            _ = try await perform(makeCall("/version", within: settings.timeout), tls, reportingExpiryTo: expiry)
+            expiry.fail(AdministrationError("no certificate"))
+        } catch {
+            expiry.fail(error)
+        }
+        return try await expiry.futureResult.get()
     }
 
     /// Returns the earliest expiry of the certificates in a PEM file, in seconds since 1970.
     package static func expiry(ofFile path: String) throws -> Int? {
         try NIOSSLCertificate.all(inFile: path).map(\.notValidAfter).min()
-    }
-
-    private static func response(_ bytes: [UInt8]) -> Response? {
-        guard bytes.starts(with: "HTTP/1.".utf8), let gap = bytes.firstRange(of: Array("\r\n\r\n".utf8)),
-            let status = Int(String(decoding: bytes.dropFirst(9).prefix(3), as: UTF8.self))
-        else { return nil }
-        return Response(status: status, body: Array(bytes[gap.upperBound...]))
     }
 
     /// Returns a closure that adds the TLS handlers to a channel, or nil for an endpoint without TLS.
@@ -89,96 +86,56 @@ package struct MemberHTTP: Sendable {
         return { try handshake($0, host) }
     }
 
-    private func exchange(_ request: String, _ tls: EtcdClient.TLS, within timeout: Duration) async throws -> Received {
+    private func makeCall(_ target: String, within timeout: Duration) -> HTTPCall {
+        var call = HTTPCall(target, timeout: TimeAmount(timeout), maxBodyBytes: Self.largestResponse)
+        call.connectTimeout = TimeAmount(settings.timeout)
+        call.timeoutIncludesConnecting = true
+        // Members restrict the host names that web pages may use. This header, which no page's script can set, exempts
+        // the request from that check.
+        call.headers.add(name: "Sec-Martlet-Tool", value: "1")
+        return call
+    }
+
+    private func perform(
+        _ call: HTTPCall, _ tls: EtcdClient.TLS, reportingExpiryTo expiry: EventLoopPromise<Int>? = nil
+    ) async throws -> HTTPCall.Response {
         let secure = try security(tls, offering: [])
-        let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
-        let prepare: @Sendable (any Channel) -> EventLoopFuture<Void> = { channel in
+        let loop: any EventLoop = expiry?.futureResult.eventLoop ?? MultiThreadedEventLoopGroup.singleton.next()
+        // The connection is made in the same way as the client's gRPC connections, which are known to reach the member.
+        let response: EventLoopFuture<HTTPCall.Response> = call.send(to: url, for: .grpc, on: loop) { channel in
             loop.makeCompletedFuture {
                 try secure?(channel)
-                try channel.pipeline.syncOperations.addHandler(Reader(request, timeout: TimeAmount(timeout), on: loop))
+                if let expiry { try channel.pipeline.syncOperations.addHandler(ExpiryReader(expiry)) }
             }
         }
-        // This runs on the event loop, so that the handler that reads the response is found in the pipeline before the
-        // connection can close.
-        return try await loop.flatSubmit { () -> EventLoopFuture<Received> in
-            let bootstrap: ClientBootstrap = ClientBootstrap(group: loop).connectTimeout(TimeAmount(settings.timeout))
-            // The connection is made in the same way as the client's gRPC connections, which are known to reach the
-            // member.
-            let connected: EventLoopFuture<any Channel> =
-                url.isUnixSocket
-                ? bootstrap.channelInitializer(prepare).connect(unixDomainSocketPath: url.host)
-                : bootstrap.dial(url.host, port: url.port, on: loop, for: .grpc, prepare: prepare)
-            return connected.flatMapThrowing { try $0.pipeline.syncOperations.handler(type: Reader.self).result }
-                .flatMap { $0.futureResult }
-        }.get()
+        do {
+            return try await response.get()
+        } catch let failure as HTTPCall.Failure {
+            throw AdministrationError(failure.description)
+        }
     }
 
-    private struct Received: Sendable {
-        var bytes: [UInt8] = []
-        var expiry: Int?
-        var error: (any Error)?
-        /// Whether this client has closed the connection, after a timeout or an oversized response.
-        var isCut: Bool = false
-    }
+    /// Reports the expiry of the server's certificate as soon as TLS has it, even if the handshake then fails.
+    private final class ExpiryReader: ChannelInboundHandler {
+        typealias InboundIn = NIOAny
 
-    /// Sends the request, and collects all that arrives until the connection ends.
-    private final class Reader: ChannelInboundHandler {
-        typealias InboundIn = ByteBuffer
-        typealias OutboundOut = ByteBuffer
+        private let expiry: EventLoopPromise<Int>
 
-        let result: EventLoopPromise<Received>
-        private let request: String
-        private let timeout: TimeAmount
-        private var timer: Scheduled<Void>?
-        private var received: Received = Received()
+        init(_ expiry: EventLoopPromise<Int>) { self.expiry = expiry }
 
-        init(_ request: String, timeout: TimeAmount, on eventLoop: any EventLoop) {
-            self.request = request
-            self.timeout = timeout
-            result = eventLoop.makePromise()
-        }
-
-        func handlerAdded(context: ChannelHandlerContext) {
-            timer = context.eventLoop.assumeIsolated().scheduleTask(in: timeout) {
-                self.cut("context deadline exceeded", context)
-            }
-        }
-
-        func channelActive(context: ChannelHandlerContext) {
+        func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
             noteCertificate(context)
-            context.writeAndFlush(wrapOutboundOut(ByteBuffer(string: request)), promise: nil)
-        }
-
-        func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) { noteCertificate(context) }
-
-        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-            noteCertificate(context)
-            received.bytes += unwrapInboundIn(data).readableBytesView
-            if received.bytes.count > MemberHTTP.largestResponse { cut("the response is too large", context) }
+            context.fireUserInboundEventTriggered(event)
         }
 
         func errorCaught(context: ChannelHandlerContext, error: any Error) {
             noteCertificate(context)
-            received.error = received.error ?? error
-            context.close(promise: nil)
-        }
-
-        func handlerRemoved(context: ChannelHandlerContext) {
-            timer?.cancel()
-            result.succeed(received)
-        }
-
-        private func cut(_ reason: String, _ context: ChannelHandlerContext) {
-            received.error = AdministrationError(reason)
-            received.isCut = true
-            // The result is delivered first, because TLS may wait for the peer before it closes the connection.
-            result.succeed(received)
-            context.close(promise: nil)
+            context.fireErrorCaught(error)
         }
 
         private func noteCertificate(_ context: ChannelHandlerContext) {
-            guard received.expiry == nil else { return }
-            received.expiry = (try? context.pipeline.syncOperations.nioSSL_peerCertificate())?.notValidAfter
+            guard let certificate = try? context.pipeline.syncOperations.nioSSL_peerCertificate() else { return }
+            expiry.succeed(certificate.notValidAfter)
         }
     }
 }

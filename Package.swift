@@ -266,7 +266,7 @@ var targets: [Target] = [
         "MartletBackupRecording", at: "Sources/Backup/BackupRecording",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletBolt", "MartletClient",
-            "MartletStreams", "MartletOperations",
+            "MartletConnections", "MartletStreams", "MartletOperations",
             "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring", protobuf, nioCore, nioPosix,
             nioHTTP1,
         ]),

@@ -61,7 +61,9 @@ package final class GRPCProxy: Sendable {
         }
         let installHTTP: @Sendable (any Channel) throws -> Void = { channel in
             try channel.pipeline.syncOperations.addHTTP1Requests()
-            try channel.pipeline.syncOperations.addHandler(ProxyPages(upstream(channel.eventLoop), counters))
+            let members: Upstream = upstream(channel.eventLoop)
+            let pages = PageHandler { uri, respond in ProxyPages.answer(uri, members, counters, respond: respond) }
+            try channel.pipeline.syncOperations.addHandler(pages)
         }
         self.installHTTP = installHTTP
         var configuration: HTTP2ServerConfiguration = settings.server

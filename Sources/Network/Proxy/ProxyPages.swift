@@ -54,41 +54,12 @@ final class ProxyCounters: Sendable {
     }
 }
 
-/// Serves a single HTTP/1.1 request for the proxy's health or metrics, and then closes the connection.
-final class ProxyPages: ChannelInboundHandler {
-    typealias InboundIn = HTTPServerRequestPart
-
+/// The proxy's health and metrics pages.
+enum ProxyPages {
     /// How long `/health` waits to find a working member. Without this limit, trying each member in turn would take
     /// longer when all of them hang.
     private static let healthTime: TimeAmount = .seconds(5)
     private static let metricsType: String = "text/plain; version=0.0.4"
-
-    private let upstream: Upstream
-    private let counters: ProxyCounters
-    private var hasRequest: Bool = false
-
-    init(_ upstream: Upstream, _ counters: ProxyCounters) {
-        self.upstream = upstream
-        self.counters = counters
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard case .head(let request) = unwrapInboundIn(data), !exchange(&hasRequest, with: true) else { return }
-        let channel: any Channel = context.channel
-        func respond(_ status: HTTPResponseStatus, _ type: String, _ text: String) {
-            let headers: HTTPHeaders = [
-                "Content-Type": type, "Content-Length": "\(text.utf8.count)", "Connection": "close",
-            ]
-            channel.write(
-                HTTPServerResponsePart.head(.init(version: request.version, status: status, headers: headers)),
-                promise: nil)
-            if request.method != .HEAD {
-                channel.write(HTTPServerResponsePart.body(.byteBuffer(ByteBuffer(string: text))), promise: nil)
-            }
-            channel.writeAndFlush(HTTPServerResponsePart.end(nil)).whenComplete { _ in channel.close(promise: nil) }
-        }
-        Self.answer(request.uri, upstream, counters, respond: respond)
-    }
 
     /// Answers a request for a health or metrics page, whether it came over HTTP/1.1 or HTTP/2.
     /// - Parameter respond: called once, with the status, the content type and the body.
@@ -126,6 +97,4 @@ final class ProxyPages: ChannelInboundHandler {
         default: respond(.notFound, "text/plain", "404 page not found\n")
         }
     }
-
-    func errorCaught(context: ChannelHandlerContext, error: any Error) { context.close(promise: nil) }
 }

@@ -79,6 +79,7 @@ var targets: [Target] = [
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
     layer("MartletUsage", at: "Sources/Protocol/Usage", ["Base"]),
+    layer("MartletPrometheus", at: "Sources/Protocol/Prometheus", ["Base"]),
     layer("RaftCore", at: "Sources/Raft/RaftCore", ["Base"]),
     layer("MartletRaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "MartletEtcdProto"]),
     layer(
@@ -162,7 +163,7 @@ var targets: [Target] = [
             "MartletIntegrity", "MartletConnections", "MartletTLS",
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
-            nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux", "MartletGzip",
+            nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux", "MartletGzip", "MartletPrometheus",
         ]),
     layer(
         "MartletOTLP", at: "Sources/Network/OTLP",
@@ -174,8 +175,7 @@ var targets: [Target] = [
         "MartletProxy", at: "Sources/Network/Proxy",
         [
             "MartletAdmission", "Base", "MartletEtcdProto", "MartletConnections", "MartletTLS", "MartletHTTP2",
-            protobuf, nioCore, nioPosix,
-            nioHTTP1, logging,
+            "MartletPrometheus", protobuf, nioCore, nioPosix, nioHTTP1, logging,
         ]),
     // C has `#embed`, which takes no time; SwiftPM's embedded resources are array literals.
     .target(
@@ -266,7 +266,7 @@ var targets: [Target] = [
         "MartletBackupRecording", at: "Sources/Backup/BackupRecording",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletBolt", "MartletClient",
-            "MartletConnections", "MartletStreams", "MartletOperations",
+            "MartletConnections", "MartletPrometheus", "MartletStreams", "MartletOperations",
             "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring", protobuf, nioCore, nioPosix,
             nioHTTP1,
         ]),
@@ -456,7 +456,7 @@ var targets: [Target] = [
         [
             "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC",
             "MartletWatch",
-            "MartletIntegrity", "MartletAuth", "MartletMemberCore",
+            "MartletIntegrity", "MartletAuth", "MartletMemberCore", "MartletPrometheus",
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",
             "HTTPTestSupport", "TestSupport", crypto, cryptoExtras, protobuf, nioCore, nioPosix, nioEmbedded, nioHTTP1,

@@ -1,4 +1,5 @@
 internal import MartletConnections
+internal import MartletPrometheus
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
@@ -23,7 +24,7 @@ extension BackupStatus {
     }
 
     private func answer(_ uri: String, respond: PageHandler.Respond) {
-        let type: String = "text/plain; version=0.0.4"
+        let type: String = MetricsText.contentType
         if uri == "/metrics?ready", !figures.isReady {
             respond(.serviceUnavailable, type, "the store has not taken a snapshot yet\n")
         } else if uri.prefix(while: { $0 != "?" }) == "/metrics" {

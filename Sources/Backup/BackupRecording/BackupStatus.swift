@@ -1,3 +1,4 @@
+internal import MartletPrometheus
 internal import Synchronization
 
 /// Collects the log messages and the metrics of a running backup, from any thread. Ages are measured by a monotonic
@@ -67,24 +68,21 @@ package final class BackupStatus: Sendable {
             return remote.hasConflictingHistory || remote.lacksForeignFiles
                 ? nil : remote.verifiedAt.map { min($0, local) }
         }
-        var families: [(name: String, type: String, help: String, value: String)] = [
-            ("age_seconds", "gauge", "Time since the backup last had all changes.", age(figures.completeAt)),
-            ("snapshot_age_seconds", "gauge", "Age of the newest snapshot.", age(figures.snapshotAt)),
-            ("verified_age_seconds", "gauge", "Time since a check last found no fault.", age(verifiedAt)),
-            ("snapshot_interval_seconds", "gauge", "Time between snapshots.", seconds(figures.snapshotInterval)),
-            ("verify_interval_seconds", "gauge", "Time between trial restores.", seconds(figures.verifyInterval)),
-            ("revision", "gauge", "The newest revision that can be restored.", "\(figures.revision)"),
-            ("failures_total", "counter", "Failed connections, writes, snapshots and checks.", "\(figures.failures)"),
-        ]
-        if let remote = figures.remote {
-            families += [
-                ("remote_age_seconds", "gauge", "Time since the copy last had all changes.", age(remote.completeAt)),
-                ("remote_revision", "gauge", "The newest revision in the copy.", "\(remote.reach?.revision ?? 0)"),
-            ]
+        var text = MetricsText()
+        func add(_ name: String, _ kind: MetricsText.Kind, _ help: String, _ value: String) {
+            text.sample("martlet_backup_\(name)", kind, help, formatted: value)
         }
-        return families.map { family in
-            let name: String = "martlet_backup_\(family.name)"
-            return "# HELP \(name) \(family.help)\n# TYPE \(name) \(family.type)\n\(name) \(family.value)\n"
-        }.joined()
+        add("age_seconds", .gauge, "Time since the backup last had all changes.", age(figures.completeAt))
+        add("snapshot_age_seconds", .gauge, "Age of the newest snapshot.", age(figures.snapshotAt))
+        add("verified_age_seconds", .gauge, "Time since a check last found no fault.", age(verifiedAt))
+        add("snapshot_interval_seconds", .gauge, "Time between snapshots.", seconds(figures.snapshotInterval))
+        add("verify_interval_seconds", .gauge, "Time between trial restores.", seconds(figures.verifyInterval))
+        add("revision", .gauge, "The newest revision that can be restored.", "\(figures.revision)")
+        add("failures_total", .counter, "Failed connections, writes, snapshots and checks.", "\(figures.failures)")
+        if let remote = figures.remote {
+            add("remote_age_seconds", .gauge, "Time since the copy last had all changes.", age(remote.completeAt))
+            add("remote_revision", .gauge, "The newest revision in the copy.", "\(remote.reach?.revision ?? 0)")
+        }
+        return text.unsortedPage
     }
 }

@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletHTTP2
+internal import MartletPrometheus
 internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
@@ -33,24 +34,22 @@ final class ProxyCounters: Sendable {
 
     var page: String {
         let now: [Int] = values.withLock { $0 }
-        func family(_ name: String, _ help: String, _ value: Int, _ type: String) -> String {
-            "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n\(name) \(value)\n"
+        var text = MetricsText()
+        func add(_ name: String, _ kind: MetricsText.Kind, _ help: String, _ value: Int) {
+            text.sample(name, kind, help, formatted: "\(value)")
         }
-        return family(
-            "etcd_grpc_proxy_watchers_coalescing_total", "Watchers that share another one's watch.", now[0] - now[1],
-            "gauge")
-            + family(
-                "etcd_grpc_proxy_events_coalescing_total", "Events that the member has not had to send.", now[2],
-                "counter")
-            + family(
-                "martlet_grpc_proxy_upstream_watches", "Watches that the proxy has at the members.", now[1], "gauge")
-            + family(
-                "martlet_grpc_proxy_merged_renewals_total", "Renewals that have shared another one's call.", now[3],
-                "counter")
-            + family(
-                "martlet_tls_reloads_failing",
-                "Certificates, CA files and revocation lists that cannot be reloaded now.",
-                files.count { $0.error != nil }, "gauge")
+        add(
+            "etcd_grpc_proxy_watchers_coalescing_total", .gauge, "Watchers that share another one's watch.",
+            now[0] - now[1])
+        add("etcd_grpc_proxy_events_coalescing_total", .counter, "Events that the member has not had to send.", now[2])
+        add("martlet_grpc_proxy_upstream_watches", .gauge, "Watches that the proxy has at the members.", now[1])
+        add(
+            "martlet_grpc_proxy_merged_renewals_total", .counter, "Renewals that have shared another one's call.",
+            now[3])
+        add(
+            "martlet_tls_reloads_failing", .gauge,
+            "Certificates, CA files and revocation lists that cannot be reloaded now.", files.count { $0.error != nil })
+        return text.unsortedPage
     }
 }
 
@@ -59,7 +58,6 @@ enum ProxyPages {
     /// How long `/health` waits to find a working member. Without this limit, trying each member in turn would take
     /// longer when all of them hang.
     private static let healthTime: TimeAmount = .seconds(5)
-    private static let metricsType: String = "text/plain; version=0.0.4"
 
     /// Answers a request for a health or metrics page, whether it came over HTTP/1.1 or HTTP/2.
     /// - Parameter respond: called once, with the status, the content type and the body.
@@ -68,14 +66,14 @@ enum ProxyPages {
         respond: @escaping (HTTPResponseStatus, String, String) -> Void
     ) {
         switch uri.prefix(while: { $0 != "?" }) {
-        case "/proxy/metrics": respond(.ok, metricsType, counters.page)
+        case "/proxy/metrics": respond(.ok, MetricsText.contentType, counters.page)
         case "/metrics":
             upstream.metrics.fetch { page in
-                if let page { return respond(.ok, metricsType, counters.page(joining: page)) }
+                if let page { return respond(.ok, MetricsText.contentType, counters.page(joining: page)) }
                 // Healthy members may serve their metrics at another port, so a missing page is an error only if no
                 // member serves.
                 upstream.awaitService(for: .zero) { fault in
-                    if fault == nil { return respond(.ok, metricsType, counters.page) }
+                    if fault == nil { return respond(.ok, MetricsText.contentType, counters.page) }
                     respond(.internalServerError, "text/plain", "no member serves its metrics; see /proxy/metrics\n")
                 }
             }

@@ -5,6 +5,7 @@ import MartletEtcdProto
 import MartletIntegrity
 import MartletMemberCore
 import MartletMemberRuntime
+import MartletPrometheus
 import MartletTLS
 import NIOCore
 import NIOEmbedded

@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletAdmission
 internal import MartletMemberCore
+internal import MartletPrometheus
 
 // These metrics cover requests that wait or that a limit refuses. etcd has no counterpart.
 extension MetricsPage {

@@ -1,4 +1,5 @@
 internal import MartletMemberCore
+internal import MartletPrometheus
 internal import Platform
 
 // These metrics cover a member that is degraded by a slow disk or CPU. etcd has no counterpart.

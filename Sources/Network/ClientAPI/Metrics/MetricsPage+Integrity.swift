@@ -2,6 +2,7 @@ internal import Base
 internal import MartletBackend
 internal import MartletIntegrity
 internal import MartletMemberCore
+internal import MartletPrometheus
 
 // These metrics show whether the members have the same state. Members find that out by comparing checksums of the
 // changes that they have applied. etcd has no counterpart.

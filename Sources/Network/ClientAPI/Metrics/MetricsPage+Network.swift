@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletMemberCore
+internal import MartletPrometheus
 
 /// This extension adds the `etcd_network_*` metrics about the other members.
 extension MetricsPage {

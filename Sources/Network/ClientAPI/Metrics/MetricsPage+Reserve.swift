@@ -1,4 +1,5 @@
 internal import MartletMemberCore
+internal import MartletPrometheus
 
 // These metrics cover `--quota-policy=reserve`. etcd has no counterpart.
 extension MetricsPage {

@@ -1,3 +1,4 @@
+internal import MartletPrometheus
 internal import MartletTLS
 
 extension MetricsPage {

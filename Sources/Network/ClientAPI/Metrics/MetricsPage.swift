@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletEtcdProto
 package import MartletMemberCore
+internal import MartletPrometheus
 package import MartletTLS
 package import Platform
 

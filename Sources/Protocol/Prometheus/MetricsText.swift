@@ -1,6 +1,7 @@
 package import Base
 
 /// Builds a page in the Prometheus text format, version 0.0.4: families by name, each with its type and its samples.
+/// Add the samples, and then read ``page`` or ``unsortedPage``.
 /// Format: https://prometheus.io/docs/instrumenting/exposition_formats/
 package struct MetricsText: Sendable {
     package enum Kind: String, Sendable {
@@ -8,6 +9,9 @@ package struct MetricsText: Sendable {
         case gauge
         case histogram
     }
+
+    /// The value of the `Content-Type` header for a page.
+    package static let contentType: String = "text/plain; version=0.0.4"
 
     private struct Family {
         var name: String
@@ -48,10 +52,21 @@ package struct MetricsText: Sendable {
         add(name, .histogram, help, samples)
     }
 
+    /// Adds a sample without labels, whose value the caller has formatted. The other methods format numbers as Go does,
+    /// which writes a million as `1e+06`.
+    package mutating func sample(_ name: String, _ kind: Kind, _ help: String, formatted value: String) {
+        add(name, kind, help, "\(name) \(value)\n")
+    }
+
     /// The text of the page. Families are sorted by name, and samples keep the order in which they were added.
-    package var page: String {
+    package var page: String { Self.text(of: families.sorted { $0.name < $1.name }) }
+
+    /// The text of the page, with families and samples in the order in which they were added.
+    package var unsortedPage: String { Self.text(of: families) }
+
+    private static func text(of families: [Family]) -> String {
         var page = ""
-        for family in families.sorted(by: { $0.name < $1.name }) {
+        for family in families {
             page += "# HELP \(family.name) \(family.help)\n# TYPE \(family.name) \(family.kind.rawValue)\n"
             page += family.samples
         }

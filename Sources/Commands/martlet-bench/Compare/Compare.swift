@@ -93,8 +93,7 @@ extension MartletBench {
                 \(ProcessInfo.processInfo.activeProcessorCount) cores, shared with the load generator; medians of \
                 \(rounds) rounds of \(seconds) s; \(keys) keys of \(valueSize) bytes; connections × streams.
                 """
-            var titles: [String] = ["Martlet"]
-            for program in peer { titles.append(try await Self.title(of: program)) }
+            let titles: [String] = try await Self.titles(ofPeers: peer)
             var comparison: Comparison = Comparison(servers: titles, method: method)
             var groups: [[Workload]] = []
             for workload in workloads {
@@ -147,8 +146,15 @@ extension MartletBench {
             }
         }
 
+        /// Returns the titles of the table's columns: Martlet's, and then one for each peer's program.
+        static func titles(ofPeers programs: [String]) async throws -> [String] {
+            var titles: [String] = ["Martlet"]
+            for program in programs { titles.append(try await title(of: program)) }
+            return titles
+        }
+
         /// Returns the column title for a server binary: a name such as "etcd 3.7.1" for etcd, and otherwise its path.
-        static func title(of program: String) async throws -> String {
+        private static func title(of program: String) async throws -> String {
             let text: String = try await ExternalProgram.output(of: program, ["--version"])
             guard text.contains("Go Version: go"), let version = text.prefixMatch(of: /etcd Version: (\S+)/) else {
                 return program

@@ -66,7 +66,7 @@ extension MartletBench {
         }
 
         func run() async throws {
-            let titles: [String] = try ["Martlet"] + peer.map(Compare.title)
+            let titles: [String] = try await Compare.titles(ofPeers: peer)
             Self.printRow(["work", "size", "by"] + titles.flatMap { ["\($0), CPU ms", "MiB"] })
             Self.printRow(["---", "---:", "---"] + repeatElement("---:", count: 2 * titles.count))
             var excessive: [String] = []

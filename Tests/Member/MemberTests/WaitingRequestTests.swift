@@ -5,7 +5,6 @@ import MartletMemberCore
 import Platform
 import RaftCore
 import Simulation
-import SwiftProtobuf
 import Testing
 
 @Suite("Requests that wait in a member") struct WaitingRequestTests {
@@ -36,7 +35,7 @@ import Testing
         let own = try heldProposal(of: isMembershipChange ? update : KV.put("k", "v"), at: follower, cluster)
         var foreign = own
         if isMembershipChange {
-            let id = try ConfChange(decoding: own.entries[0].data).id
+            let id = try RaftCore.ConfChange(decoding: own.entries[0].data).id
             let data = ProposalKind.leaseRevoke.entry(InternalRequestEncoder.leaseRevoke(LeaseID(7)), requestID: id)
             foreign.entries = [Entry(term: .zero, index: .zero, data: data)]
         } else {

@@ -101,15 +101,18 @@ import Testing
             faults += try BackupListing(of: BackupLocation(world.store), verifying: true).problems
             states.removeAll { world.now - $0.time >= BackupWorld.keep }
             for (time, state) in states.shuffled(using: &random).prefix(8) {
-                for store: any FileStore in [world.store, DirectoryStore(hosts[0].directory), mirror] {
-                    if store as? MemoryStore === mirror, try mirrorEnd() < time { continue }
-                    expect(state, at: .time(time), in: store)
-                }
+                expect(state, at: .time(time), in: world.store)
+                // The first host records a few milliseconds before the others, and refuses a time after its own end.
+                let directory: DirectoryStore = DirectoryStore(hosts[0].directory)
+                expect(state, at: .time(min(time, try end(of: directory))), in: directory)
+                if try end(of: mirror) >= time { expect(state, at: .time(time), in: mirror) }
             }
             if let last = states.last { expect(last.state, at: .newest, in: world.store) }
         }
 
-        private func mirrorEnd() throws -> Int64 { try BackupLocation(mirror).timelines().last?.endTime ?? 0 }
+        private func end(of store: any FileStore) throws -> Int64 {
+            try BackupLocation(store).timelines().last?.endTime ?? 0
+        }
 
         private func expect(_ state: BackupWorld.State, at target: RestoreChoice.Target, in store: any FileStore) {
             counts.restored += 1

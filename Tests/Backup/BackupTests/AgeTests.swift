@@ -21,7 +21,7 @@ extension ByteSource {
     func all() throws -> [UInt8] { try BufferedSource(self).take(.max) }
 }
 
-@Suite struct AgeTests {
+@Suite(.needsOwnProcess) struct AgeTests {
     private func withKeys(_ body: ([(file: String, recipient: String)], [[AgeIdentity]]) async throws -> Void)
         async throws
     {

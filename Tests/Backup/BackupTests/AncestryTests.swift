@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// Histories that have no revision in common, so that only their keys can tell two clusters apart.
-@Suite struct AncestryTests {
+@Suite(.needsOwnProcess) struct AncestryTests {
     private static let quick = ["--unsafe-no-fsync", "--heartbeat-interval=10", "--election-timeout=100"]
     private static let bump = ["--bump-revision=1000", "--mark-compacted"]
     private static let many = String(repeating: "x", count: 40)

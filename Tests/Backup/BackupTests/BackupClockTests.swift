@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// The clock of the backup's host steps.
-@Suite struct BackupClockTests {
+@Suite(.needsOwnProcess) struct BackupClockTests {
     private typealias ClockStep = TestSupport.ClockStep
 
     private static let month = 30 * 86_400

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// What a backup and a restore do when no flag tells them.
-@Suite struct BackupDefaultsTests {
+@Suite(.needsOwnProcess) struct BackupDefaultsTests {
     private func stop(_ backup: RunningBackup) async {
         backup.child.signal(.terminate)
         #expect(await backup.child.waitForEnd()?.status == 0, "\(backup.log)")

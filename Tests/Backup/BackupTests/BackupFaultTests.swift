@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Random writes while members and the backup are killed. A restore must give what a range at its revision gave.
-@Suite(.serialized) struct BackupFaultTests {
+@Suite(.serialized, .needsOwnProcess) struct BackupFaultTests {
     private final class Samples: Sendable {
         let pages = Mutex<[Int64: [KeyValue]]>([:])
         let compactRevision = Mutex<Int64>(0)

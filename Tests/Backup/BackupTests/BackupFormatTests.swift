@@ -5,7 +5,7 @@ import MartletBackupRecording
 import TestSupport
 import Testing
 
-@Suite struct BackupFormatTests {
+@Suite(.needsOwnProcess) struct BackupFormatTests {
     private static func batch(_ random: inout SeededGenerator) -> (batch: ChangeBatch, keys: [[UInt8]]) {
         var position = BackupPosition()
         position.clusterID = random.next()

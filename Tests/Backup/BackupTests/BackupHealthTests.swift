@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// What the backup calls restorable restores, and what stops it passes without an operator.
-@Suite struct BackupHealthTests {
+@Suite(.needsOwnProcess) struct BackupHealthTests {
     private func expectRestores(_ path: String, _ server: TestServer) async throws {
         let restored = try await withRestored(path, on: server.program) { try await $0.everything() }
         #expect(try await restored == server.everything())

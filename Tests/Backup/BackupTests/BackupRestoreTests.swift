@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// `martletutl backup restore` with its targets, and with damaged files.
-@Suite struct BackupRestoreTests {
+@Suite(.needsOwnProcess) struct BackupRestoreTests {
     /// A snapshot at revision 1, and a file for each of the revisions 2 to 5. Key `b` has a lease of 500 s. Key `c` has
     /// one that had ended when the backup saw it.
     /// - Parameter body: gets the backup, and a time behind each revision.

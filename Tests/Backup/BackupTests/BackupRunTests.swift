@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What `backup run` does when something happens to it, or to its cluster.
-@Suite struct BackupRunTests {
+@Suite(.needsOwnProcess) struct BackupRunTests {
     @Test func resumesAfterItsKillAndTheMembers() async throws {
         try await withMember { server, path in
             for keys in ["", "abc", "de"] {

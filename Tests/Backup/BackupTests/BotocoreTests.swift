@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Martlet's requests beside those that `Tests/Backup/Botocore/record` has got from AWS's SDK for Python.
-@Suite(.serialized) struct BotocoreTests {
+@Suite(.serialized, .needsOwnProcess) struct BotocoreTests {
     private static let key: String = "arn:aws:kms:eu-west-1:123456789012:key/1234"
 
     private func recorded(_ title: String) throws -> [String] {

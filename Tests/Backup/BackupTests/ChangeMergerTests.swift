@@ -5,7 +5,7 @@ import MartletBackupRecording
 import TestSupport
 import Testing
 
-@Suite struct ChangeMergerTests {
+@Suite(.needsOwnProcess) struct ChangeMergerTests {
     /// A file of one put for each run time. The lease is always the same, with other seconds each time.
     private func write(_ runTimes: [Int64], valueBytes: Int, to writer: BackupWriter) throws {
         var position = BackupPosition()

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// A directory and its copy differ, and no receipt says which is right.
-@Suite struct CopierTests {
+@Suite(.needsOwnProcess) struct CopierTests {
     /// Copies the directory to `store` beside it, lets `change` work on both, and compares them as a backup does.
     /// - Returns: what reading back has found, what is left behind, and the warnings of two comparisons behind each of
     ///   two listings.

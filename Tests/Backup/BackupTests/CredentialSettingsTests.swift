@@ -1,10 +1,11 @@
 import Foundation
 import MartletBackupStores
 import MartletOperations
+import TestSupport
 import Testing
 
 /// What the variables choose. Settings are values without a client, so nothing is sent to any address here.
-@Suite struct CredentialSettingsTests {
+@Suite(.needsOwnProcess) struct CredentialSettingsTests {
     private static let web: [String: String] = ["AWS_WEB_IDENTITY_TOKEN_FILE": "/token", "AWS_ROLE_ARN": "arn:role"]
     private static let instance: [String: String] = ["MARTLET_S3_INSTANCE_ROLE": "true"]
     private static let keys: [String: String] = ["AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"]

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// The tools that read a log say so if it has lost entries that the database lacks.
-@Suite struct DamagedLogTests {
+@Suite(.needsOwnProcess) struct DamagedLogTests {
     private static let segment: String = "/member/wal/0000000000000000-0000000000000000.wal"
 
     /// Runs `body` on a killed member whose last 40 puts are in its log alone, with the offset of the 20th.

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// A store whose credentials come from a provider, in a `MockCloud` whose time can jump.
-@Suite(.serialized) struct ExpiringCredentialsTests {
+@Suite(.serialized, .needsOwnProcess) struct ExpiringCredentialsTests {
     private static let secrets: [String] = ["se/cr+et", "session/token", "claims", "token-of-imds"]
 
     private func failure(of work: () throws -> Any) -> String {

@@ -3,7 +3,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct RecoverTests {
+@Suite(.needsOwnProcess) struct RecoverTests {
     @Test(arguments: [true, false]) func theFurthestSurvivorBecomesANewCluster(isMartlet: Bool) async throws {
         guard let program = isMartlet ? Programs.martlet(for: "recover") : Programs.etcd35(for: "recover") else {
             return

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// The programs in doubt, and the commands that they and the manual print.
-@Suite struct RefusalTests {
+@Suite(.needsOwnProcess) struct RefusalTests {
     private func stop(_ backup: RunningBackup) async {
         backup.child.signal(.terminate)
         #expect(await backup.child.waitForEnd()?.status == 0)

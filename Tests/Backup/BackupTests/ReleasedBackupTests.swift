@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// A backup that a release has written, as `Tests/Released` records it.
-@Suite struct ReleasedBackupTests {
+@Suite(.needsOwnProcess) struct ReleasedBackupTests {
     @Test(arguments: [
         "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0", "5180584", "0.5.0",
     ])

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// A backup that is copied to a bucket or another directory.
-@Suite(.serialized) struct RemoteBackupTests {
+@Suite(.serialized, .needsOwnProcess) struct RemoteBackupTests {
     private static let url = "s3://backups/etcd"
 
     @Test func comesBackFromTheBucketAndTheKeyAlone() async throws {

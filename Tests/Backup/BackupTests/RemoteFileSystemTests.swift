@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// The server and the tools under the rules of NFS and SMB. `make kernel` runs them on the real ones.
-@Suite struct RemoteFileSystemTests {
+@Suite(.needsOwnProcess) struct RemoteFileSystemTests {
     private func withRules(_ body: (TestServer, _ directory: String, _ rules: [String: String]) async throws -> Void)
         async throws
     {

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Connections to a bucket that fall silent, break off or are slow, and whom TLS trusts.
-@Suite(.serialized) struct S3ConnectionTests {
+@Suite(.serialized, .needsOwnProcess) struct S3ConnectionTests {
     private static let size: Int = 3 << 20
     private static let header: Int = 128 << 10
 

@@ -7,7 +7,7 @@ import MartletStreams
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct S3Tests {
+@Suite(.serialized, .needsOwnProcess) struct S3Tests {
     /// "GET Object" in AWS's "Signature Calculations for the Authorization Header".
     @Test func theSignatureOfTheServicesExample() throws {
         let signature = S3Signature(

@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// Histories of several hosts in one store, side by side and one after the other, in the model of `SharedStoreTests`.
-@Suite struct SeveralWritersTests {
+@Suite(.needsOwnProcess) struct SeveralWritersTests {
     private func write(_ count: Int, in world: BackupWorld, with hosts: [BackupWorld.Host], each: Int64 = 1000) throws {
         for _ in 0..<count {
             world.wait(each)

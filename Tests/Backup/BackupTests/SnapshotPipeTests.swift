@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Snapshots in pipes and in packed files, and single keys from a backup.
-@Suite struct SnapshotPipeTests {
+@Suite(.needsOwnProcess) struct SnapshotPipeTests {
     @Test func aSnapshotPassesPipesAndPackings() async throws {
         guard has("age", "zstd") else { return }
         try await withMember { server, path in

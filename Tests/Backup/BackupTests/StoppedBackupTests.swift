@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// What a backup leaves for a restore when it stops, and when it starts again without its cluster.
-@Suite struct StoppedBackupTests {
+@Suite(.needsOwnProcess) struct StoppedBackupTests {
     private func stop(_ backup: RunningBackup) async {
         backup.child.signal(.terminate)
         #expect(await backup.child.waitForEnd()?.status == 0)

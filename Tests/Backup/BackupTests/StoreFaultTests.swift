@@ -4,10 +4,11 @@ import MartletBackupRestoring
 import MartletBackupStores
 import NIOHTTP1
 import Synchronization
+import TestSupport
 import Testing
 
 /// A store of S3 that refuses some objects, or is away.
-@Suite struct StoreFaultTests {
+@Suite(.needsOwnProcess) struct StoreFaultTests {
     /// - Returns: the world of two hosts, one after the other, and the first one's history.
     private func twoHistories() throws -> (world: BackupWorld, first: String) {
         let world: BackupWorld = try BackupWorld()

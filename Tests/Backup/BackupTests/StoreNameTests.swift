@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// A store gets signed requests only if its certificate has the host of the endpoint.
-@Suite struct StoreNameTests {
+@Suite(.needsOwnProcess) struct StoreNameTests {
     @Test(arguments: [("DNS:localhost", true), ("DNS:other.test", false)])
     func theSocketsAddressStandsInForNoName(name: String, isTrusted: Bool) async throws {
         try await withDirectory { directory in

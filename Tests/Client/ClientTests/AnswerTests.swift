@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Which answers of a server make the client send a change again, and what it then says of the outcome.
-@Suite struct AnswerTests {
+@Suite(.needsOwnProcess) struct AnswerTests {
     private struct Script {
         /// The answer to the first call. Later calls succeed.
         var error = EtcdError.timeout

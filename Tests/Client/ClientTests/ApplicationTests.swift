@@ -11,7 +11,7 @@ import Testing
 import Tracing
 
 /// What a program needs around its keys.
-@Suite struct ApplicationTests {
+@Suite(.needsOwnProcess) struct ApplicationTests {
     @Test(arguments: Server.allCases) func transfersKeepTheirSum(server: Server) async throws {
         try await withCluster(server) { _, client in
             let runs = Locked(0)

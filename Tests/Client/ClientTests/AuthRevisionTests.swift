@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// A change of users or roles makes a member refuse the calls that are under way.
-@Suite struct AuthRevisionTests {
+@Suite(.needsOwnProcess) struct AuthRevisionTests {
     /// A member with authentication, and the settings of its user `root`, whom a certificate names.
     private func withRoot(
         at server: Server, _ body: (EtcdClient.Configuration, TestSecurity) async throws -> Void

@@ -4,7 +4,7 @@ import MetricsTestKit
 import TestSupport
 import Testing
 
-@Suite struct ConnectionTests {
+@Suite(.needsOwnProcess) struct ConnectionTests {
     @Test func aChangeWithoutAnAnswerIsNotRepeated() async throws {
         try await withCluster(.martlet) { members, client in
             try await freeze(members[0])

@@ -3,7 +3,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct CoordinationTests {
+@Suite(.needsOwnProcess) struct CoordinationTests {
     @Test(arguments: Server.allCases) func aLeaseLastsAsLongAsItsBody(server: Server) async throws {
         try await withCluster(server) { _, client in
             try await client.withLease(timeToLive: .seconds(2)) { lease in

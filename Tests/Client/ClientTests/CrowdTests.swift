@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Many waiters and many calls of one client.
-@Suite struct CrowdTests {
+@Suite(.needsOwnProcess) struct CrowdTests {
     @Test(arguments: [Server.martlet, .etcd35]) func leasesAreRenewedTogetherAndLostAlone(server: Server) async throws {
         try await withCluster(server) { members, client in
             let (leases, end) = (Locked<[LeaseID]>([]), ContinuousClock.now + .seconds(4))

@@ -60,7 +60,7 @@ private final class ScriptedServer: ChannelInboundHandler {
 }
 
 /// Which address a name leads to, and which calls are repeated when a connection ends.
-@Suite struct DialTests {
+@Suite(.needsOwnProcess) struct DialTests {
     private struct Unknown: Error {}
 
     /// The addresses of `member.test`.

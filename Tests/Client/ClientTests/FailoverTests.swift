@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Readers, writers and a watch of one client, while leaders are killed.
-@Suite struct FailoverTests {
+@Suite(.needsOwnProcess) struct FailoverTests {
     private static func perform(_ action: KeyOperation.Action, on key: ByteString, _ client: EtcdClient) async throws
         -> (KeyOperation.Answer, Int64)
     {

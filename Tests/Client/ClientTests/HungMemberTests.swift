@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Members and connections that stay, and say nothing.
-@Suite struct HungMemberTests {
+@Suite(.needsOwnProcess) struct HungMemberTests {
     @Test(arguments: [Server.martlet, .etcd35]) func aMirrorLeavesAFrozenMember(server: Server) async throws {
         try await withCluster(server, size: 3, arguments: takesPings) { members, _ in
             let members = members

@@ -4,7 +4,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct KeyTests {
+@Suite(.needsOwnProcess) struct KeyTests {
     struct Counter: Codable, Equatable { var count = 0 }
 
     @Test(arguments: Server.allCases) func readsAndWrites(server: Server) async throws {

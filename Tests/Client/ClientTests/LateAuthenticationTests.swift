@@ -3,7 +3,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct LateAuthenticationTests {
+@Suite(.needsOwnProcess) struct LateAuthenticationTests {
     /// Without a token the server judges the client by its certificate, which names no user.
     @Test func aClientWithAPasswordLogsInWhenItsCertificateIsDenied() async throws {
         let directory = try PackageFiles.temporaryDirectory("late")

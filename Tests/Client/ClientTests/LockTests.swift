@@ -4,7 +4,7 @@ import ServiceLifecycle
 import TestSupport
 import Testing
 
-@Suite struct LockTests {
+@Suite(.needsOwnProcess) struct LockTests {
     enum Way: CaseIterable { case scoped, besideTheLock, serviceGroup, clientAlone }
 
     private struct Holder: Service {

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Calls leave a member that does not serve, and no other.
-@Suite struct MemberChoiceTests {
+@Suite(.needsOwnProcess) struct MemberChoiceTests {
     private typealias Use = @Sendable (EtcdClient, _ name: ByteString) async throws -> Void
 
     private static let uses: [ByteString: Use] = [

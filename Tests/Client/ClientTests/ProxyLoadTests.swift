@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// One client or member of a gateway or proxy does not hurt the others.
-@Suite(.serialized) struct ProxyLoadTests {
+@Suite(.serialized, .needsOwnProcess) struct ProxyLoadTests {
     /// These clients do not dial again, and half of them shut their side before the member is dialled.
     @Test func aGatewayPassesEveryConnection() async throws {
         try await withCluster(.martlet) { members, _ in

@@ -73,7 +73,7 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
     return (task, revisions)
 }
 
-@Suite struct ProxyTests {
+@Suite(.needsOwnProcess) struct ProxyTests {
     @Test(arguments: [Server.martlet, .etcd35]) func watchersOfAnyRevisionEndUpInOneWatch(server: Server) async throws {
         try await withCluster(server) { members, direct in
             try await Front.run("grpc-proxy", before: members) { front, client in

@@ -50,7 +50,7 @@ extension BareStream where Response == Etcdserverpb_WatchResponse {
 }
 
 /// The trouble of one call, or of one member, ends no other call.
-@Suite struct ProxyTroubleTests {
+@Suite(.needsOwnProcess) struct ProxyTroubleTests {
     private typealias Watches = BareStream<Etcdserverpb_WatchResponse>
     private typealias Renewals = BareStream<Etcdserverpb_LeaseKeepAliveResponse>
 

@@ -1,8 +1,9 @@
 import MartletClient
+import TestSupport
 import Testing
 
 /// Work under a lease or a lock ends with it, and does not begin without it.
-@Suite struct RaceTests {
+@Suite(.needsOwnProcess) struct RaceTests {
     private static let loss: ClientError = ClientError(.lost, "the lease has ended")
 
     private let race: Race = Race()

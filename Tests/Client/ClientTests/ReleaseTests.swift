@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What a holder or a client has let go of ends.
-@Suite struct ReleaseTests {
+@Suite(.needsOwnProcess) struct ReleaseTests {
     /// The member hangs before the renewal begins, and answers again after the body has returned.
     @Test func aLeaseThatIsReleasedDuringAPartitionIsNotRenewedAfterIt() async throws {
         try await withCluster(.martlet) { members, _ in

@@ -1,8 +1,9 @@
 import MartletClient
+import TestSupport
 import Testing
 
 /// When leases are renewed, and what their holders learn. The test is the member, and sets the clock.
-@Suite struct RenewalsTests {
+@Suite(.needsOwnProcess) struct RenewalsTests {
     private struct Held {
         let leaseLifetime: LeaseLifetime
         let race: Race

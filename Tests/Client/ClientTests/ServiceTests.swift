@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// What a service with several parts, a user of its own and a `ServiceGroup` needs.
-@Suite struct ServiceTests {
+@Suite(.needsOwnProcess) struct ServiceTests {
     private struct Reader: Service {
         let client: EtcdClient
         let states: Locked<Int>

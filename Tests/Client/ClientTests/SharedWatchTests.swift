@@ -3,7 +3,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct SharedWatchTests {
+@Suite(.needsOwnProcess) struct SharedWatchTests {
     @Test func watchesLeaveStreamsForOtherCalls() async throws {
         try await withCluster(.martlet, arguments: ["--max-concurrent-streams=10"]) { members, client in
             let member = members[0]

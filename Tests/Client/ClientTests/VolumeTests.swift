@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// NIO ends a connection after 200 pings or resets of a server, and at a late frame of an old call.
-@Suite struct VolumeTests {
+@Suite(.needsOwnProcess) struct VolumeTests {
     private static let calls = ProcessInfo.processInfo.environment["MARTLET_SOAK"] == nil ? 1_400 : 100_000
 
     @Test(arguments: Server.allCases + [.etcd37]) func mixedCallsKeepTheirConnection(server: Server) async throws {

@@ -2,6 +2,7 @@ import Base
 import Logging
 import MartletServerCore
 import Synchronization
+import TestSupport
 import Testing
 import martlet
 
@@ -56,7 +57,7 @@ private final class FakeService: DiscoveryService {
     }
 }
 
-@Suite struct ClusterDiscoveryTests {
+@Suite(.needsOwnProcess) struct ClusterDiscoveryTests {
     private static let size = "/_etcd/registry/tok/_config/size"
     private static let own = MemberID(0xa1)
 

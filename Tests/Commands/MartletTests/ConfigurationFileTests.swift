@@ -6,7 +6,7 @@ import Testing
 import martlet
 
 /// A configuration file means what it means to etcd 3.7.
-@Suite struct ConfigurationFileTests {
+@Suite(.needsOwnProcess) struct ConfigurationFileTests {
     private func configuration(_ text: String) throws -> ServerConfiguration {
         let result = try ConfigurationReader.read(
             arguments: ["--config-file=c.yml"], environment: [], readFile: { _ in text })

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// A server on a host that seems to have 64 processors.
-@Suite struct LargeHostTests {
+@Suite(.needsOwnProcess) struct LargeHostTests {
     private static let source = """
         #define _GNU_SOURCE
         #include <dlfcn.h>

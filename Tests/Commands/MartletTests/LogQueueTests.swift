@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 import martlet
 
-@Suite struct LogQueueTests {
+@Suite(.needsOwnProcess) struct LogQueueTests {
     @Test func anOutputThatHangsHoldsNoCallerAndBoundedMemory() {
         let queue = LogQueue(limit: 100)
         let thawed = DispatchSemaphore(value: 0)

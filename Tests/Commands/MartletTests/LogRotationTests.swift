@@ -8,7 +8,7 @@ import Testing
 import martlet
 
 /// `--enable-log-rotation`: etcd's settings, the names of old files, and which of these go.
-@Suite struct LogRotationTests {
+@Suite(.needsOwnProcess) struct LogRotationTests {
     @Test func settings() throws {
         #expect(try LogRotation(LogRotation.defaultText) == LogRotation())
         #expect(try LogRotation("{}").fileBytes == 100 << 20)

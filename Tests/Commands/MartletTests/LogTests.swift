@@ -8,7 +8,7 @@ import Testing
 import martlet
 
 /// The shape of log lines, to the byte.
-@Suite struct LogTests {
+@Suite(.needsOwnProcess) struct LogTests {
     /// 2026-11-23T22:26:06.123456Z.
     private static let moment: Int64 = 1_795_472_766_123_456
 

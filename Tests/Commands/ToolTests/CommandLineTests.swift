@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// `martletctl` beside etcdctl: the lines of `Tests/Systems/Clients/etcdctl-lines.txt`, and longer runs.
-@Suite struct CommandLineTests {
+@Suite(.needsOwnProcess) struct CommandLineTests {
     /// What differs from run to run: leases, members that are added, times, sizes and positions in the log.
     private static let changing: [(String, String)] = [
         (#"\b[0-9a-f]{13,16}\b"#, "ID"), (#"\b[0-9]{17,20}\b"#, "ID"), (#"Member +ID"#, "Member ID"),
@@ -98,7 +98,7 @@ import Testing
     }
 }
 
-@Suite struct LockCommandTests {
+@Suite(.needsOwnProcess) struct LockCommandTests {
     @Test func excludesEtcdctl() async throws {
         guard let etcdctl = Programs.etcdctl("3.5", for: "locks"), let martlet = Programs.martlet(for: "locks") else {
             return

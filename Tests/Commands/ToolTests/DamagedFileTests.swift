@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// What the programs do with a database file in which a byte has changed.
-@Suite struct DamagedFileTests {
+@Suite(.needsOwnProcess) struct DamagedFileTests {
     private static let keys = 200
 
     private func value(_ number: Int) -> String { "value \(number) " + String(repeating: "v", count: 400) }

@@ -5,7 +5,7 @@ import Testing
 
 /// Runs the commands of "When things go wrong" on a cluster of three with TLS and authentication, and looks for the
 /// output that the page shows. ``Emergency/cause(_:)`` brings about the trouble of each section.
-@Suite struct GuideTests {
+@Suite(.needsOwnProcess) struct GuideTests {
     private struct Command {
         var section: String
         var line: String

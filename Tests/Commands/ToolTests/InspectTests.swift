@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// `ls`, `du`, `top`, `doctor` and the audit log, with real servers.
-@Suite struct InspectTests {
+@Suite(.needsOwnProcess) struct InspectTests {
     private func get(_ target: String, _ member: RunningMember, token: String? = nil) async throws -> (Int, JSON?) {
         let response = try await MemberHTTP(member.server.endpoint, .init()).get(target, token: token)
         return (response.status, try? JSON.parse(response.body))

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// `martletutl` beside etcdutl, and with servers of both on its results.
-@Suite(.serialized) struct OfflineTests {
+@Suite(.serialized, .needsOwnProcess) struct OfflineTests {
     private func utl(_ arguments: String...) async throws -> Subprocess.Result {
         try await Subprocess.run(tool("martletutl"), arguments)
     }

@@ -3,7 +3,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct PodProbeTests {
+@Suite(.needsOwnProcess) struct PodProbeTests {
     private func running(leader: Int) -> PodProbe {
         .running(
             MetricSamples(

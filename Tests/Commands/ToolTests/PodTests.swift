@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// What the Helm chart's pods do with their volumes. Tests/Systems/chart runs whole clusters.
-@Suite(.serialized) struct PodTests {
+@Suite(.serialized, .needsOwnProcess) struct PodTests {
     private func withStoppedMember(_ body: (_ directory: String) async throws -> Void) async throws {
         guard let martlet = Programs.martlet(for: "martletctl kubernetes") else { return }
         try await withDirectory { directory in

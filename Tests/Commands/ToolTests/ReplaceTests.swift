@@ -4,7 +4,7 @@ import MartletClient
 import TestSupport
 import Testing
 
-@Suite struct ReplaceTests {
+@Suite(.needsOwnProcess) struct ReplaceTests {
     /// The member that is replaced runs, and is the only endpoint.
     @Test(arguments: ["martlet", "etcd 3.7"]) func continuesAfterAnInterruption(kind: String) async throws {
         guard let program = RunningMember.program(kind) else { return }

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The restore as the Helm chart's job runs it, again and again.
-@Suite(.serialized) struct RestoreJobTests {
+@Suite(.serialized, .needsOwnProcess) struct RestoreJobTests {
     private struct Site {
         let martlet: ServerProgram
         let directory: String

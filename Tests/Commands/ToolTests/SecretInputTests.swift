@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Passwords, certificates and keys as scripts hand them over, and a grant that would change nothing.
-@Suite struct SecretInputTests {
+@Suite(.needsOwnProcess) struct SecretInputTests {
     @Test func aPasswordIsTheWholeFirstLine() async throws {
         try await RunningMember.with { member in
             for input in ["", "\n", " \r\nword\n", "a\0b\n"] {

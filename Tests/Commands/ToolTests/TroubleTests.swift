@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// `martletctl` where the cluster is not healthy, or not plain.
-@Suite struct TroubleTests {
+@Suite(.needsOwnProcess) struct TroubleTests {
     /// Runs `martletctl` until a handshake has had its outcome. The program reports a refusal only at its timeout, so
     /// that begins short, and grows only if the program had nothing but the timeout to report.
     private func runThroughHandshake(_ arguments: [String]) async throws -> Subprocess.Result {

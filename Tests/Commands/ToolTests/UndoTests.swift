@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// `history` and `undo`, on Martlet and etcd.
-@Suite struct UndoTests {
+@Suite(.needsOwnProcess) struct UndoTests {
     private static let rounds = ProcessInfo.processInfo.environment["MARTLET_SOAK"] == nil ? 8 : 300
 
     private func plan(_ revision: Int64, _ member: RunningMember, dropsLeases: Bool = false) async throws -> Undo {

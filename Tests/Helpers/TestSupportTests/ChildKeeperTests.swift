@@ -1,7 +1,7 @@
 import TestSupport
 import Testing
 
-@Suite struct ChildKeeperTests {
+@Suite(.needsOwnProcess) struct ChildKeeperTests {
     private func sleeper() throws -> ChildProcess {
         try ChildProcess("/usr/bin/env", ["sleep", "1000"], outputPath: "/dev/null", errorPath: "/dev/null")
     }

@@ -1,7 +1,7 @@
 import TestSupport
 import Testing
 
-@Suite struct PatienceTests {
+@Suite(.needsOwnProcess) struct PatienceTests {
     @Test func aWaitEndsWithItsCondition() async {
         var looks = 0
         let holds = await becomesTrue {

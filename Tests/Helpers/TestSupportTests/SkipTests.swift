@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Each test runs itself again in another process, where it skips, and reads what Swift Testing reports there.
-@Suite struct SkipTests {
+@Suite(.needsOwnProcess) struct SkipTests {
     private let isInner: Bool = ProcessInfo.processInfo.environment["MARTLET_INNER_TEST"] != nil
 
     private func innerOutput(of function: String = #function) async throws -> String {

@@ -2,7 +2,7 @@ import Foundation
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct SubprocessTests {
+@Suite(.serialized, .needsOwnProcess) struct SubprocessTests {
     @Test func tellsOutputAndEnd() async throws {
         let script = "cat; echo oops >&2; echo $GREETING; exit 3"
         let result = try await Subprocess.run(

@@ -11,7 +11,7 @@ import Testing
 ///
 /// Each block of seeds runs in a process of its own, where a trap is a failure of this test and not the end of all. The
 /// failure tells source and seed; `MARTLET_FUZZ=SOURCE:SEED`, or `SOURCE:FIRST-LAST`, runs them in this process.
-@Suite(.serialized) struct DirectoryFuzzTests {
+@Suite(.serialized, .needsOwnProcess) struct DirectoryFuzzTests {
     static let isSoak = CrashTests.isSoak
 
     static let sources: [DirectorySource] =

@@ -11,11 +11,12 @@ import PlatformSim
 import RaftCore
 import Simulation
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// What clients are told, and when, while nobody leads, or while leadership is on its way to somebody who does not take
 /// it. Beside a real etcd: `Conformance/NoLeaderTests`.
-@Suite struct LeaderlessTests {
+@Suite(.needsOwnProcess) struct LeaderlessTests {
     private func started(isStrict: Bool = true) throws -> (SimulatedCluster, leader: Int) {
         let cluster = try SimulatedCluster(3) { $0.strictReconfigurationCheck = isStrict }
         #expect(try cluster.run { $0.members.allSatisfy { $0?.isReady ?? false } })

@@ -15,7 +15,7 @@ import Testing
 
 /// Clients that take all the room there is, on a member's real threads: the work that its threads owe each other is
 /// done all the same, and every call is answered.
-@Suite("The work of a member's own threads") struct OwnWorkTests {
+@Suite("The work of a member's own threads", .needsOwnProcess) struct OwnWorkTests {
     /// Notes the answers, and holds up the turn that brings one which has to wait.
     private final class Sink: ResponseSink {
         let answers = Mutex<[UInt64: EtcdError?]>([:])

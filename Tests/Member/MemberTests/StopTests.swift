@@ -14,7 +14,7 @@ import TestSupport
 import Testing
 
 /// The end of a member on its real threads.
-@Suite("A member that is stopped") struct StopTests {
+@Suite("A member that is stopped", .needsOwnProcess) struct StopTests {
     /// Counts answers.
     private final class Sink: ResponseSink {
         let answers = Mutex(0)

@@ -114,7 +114,7 @@ extension Etcdserverpb_WatchResponse {
     }
 }
 
-@Suite struct WatchHubTests {
+@Suite(.needsOwnProcess) struct WatchHubTests {
     @Test func deliversNewChanges() throws {
         let watches = try TestWatches()
         let stream = watches.hub.open()

@@ -12,10 +12,11 @@ import NIOEmbedded
 import Platform
 import SwiftProtobuf
 import Synchronization
+import TestSupport
 import Testing
 
 /// Calls to the member and answers back: batches, callIDs, errors, cancellations.
-@Suite struct CallServiceTests {
+@Suite(.needsOwnProcess) struct CallServiceTests {
     private let loop = EmbeddedEventLoop()
     private let member = FakeMember()
 
@@ -309,7 +310,7 @@ import Testing
     }
 }
 
-@Suite struct TicketTableTests {
+@Suite(.needsOwnProcess) struct TicketTableTests {
     @Test(arguments: [UInt64](1...5)) func findsWhatWaitsAndNothingElse(seed: UInt64) {
         var random = SeededGenerator(seed: seed)
         var table = PendingCalls<Int>()
@@ -333,7 +334,7 @@ import Testing
     }
 }
 
-@Suite struct LoopSinkTests {
+@Suite(.needsOwnProcess) struct LoopSinkTests {
     @Test func wakesTheLoopOnceForManyBatches() {
         let loop = EmbeddedEventLoop()
         let wakes = Counter()

@@ -5,11 +5,12 @@ import MartletEtcdProto
 import MartletMVCC
 import StoreTestSupport
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// Clients give up calls of `Lock` or `Campaign` and repeat them with the same lease, while the steps of all calls are
 /// delayed and reordered.
-@Suite struct CandidacyTests {
+@Suite(.needsOwnProcess) struct CandidacyTests {
     private struct Violation: Error, CustomStringConvertible { var description: String }
 
     /// One run. Like its world, it is used on the test's thread only.

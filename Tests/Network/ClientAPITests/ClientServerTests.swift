@@ -13,7 +13,7 @@ import TestSupport
 import Testing
 
 /// The whole client side over real sockets, with a member that a test answers for.
-@Suite struct ClientServerTests {
+@Suite(.needsOwnProcess) struct ClientServerTests {
     /// Keeps the connections of a test together and ends them.
     private func serve(
         _ member: FakeMember, _ body: (ClientServer, any EventLoopGroup, Int) async throws -> Void

@@ -14,7 +14,7 @@ import TestSupport
 import Testing
 
 /// The JSON gateway over real sockets, with a member that a test answers for.
-@Suite struct GatewayTests {
+@Suite(.needsOwnProcess) struct GatewayTests {
     private func serve(
         _ member: FakeMember, _ change: (inout ClientServer.Configuration) -> Void = { _ in },
         _ body: (Int) async throws -> Void

@@ -17,7 +17,7 @@ import TestSupport
 import Testing
 
 /// `Lock` at a server whose member the test plays.
-@Suite(.timeLimit(.minutes(patience.components.seconds / 60))) struct LockWaitTests {
+@Suite(.timeLimit(.minutes(patience.components.seconds / 60)), .needsOwnProcess) struct LockWaitTests {
     private let member = FakeMember()
 
     /// The next request that the member is asked, but for news that nobody watches any more.

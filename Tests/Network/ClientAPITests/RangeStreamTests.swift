@@ -14,7 +14,7 @@ import Testing
 
 /// A streamed range between the member and a connection: one message at a time, and only when the client has taken the
 /// one before.
-@Suite struct RangeStreamTests {
+@Suite(.needsOwnProcess) struct RangeStreamTests {
     private let loop = EmbeddedEventLoop()
     private let member = FakeMember()
     private let connection = FakeConnection(id: 1)

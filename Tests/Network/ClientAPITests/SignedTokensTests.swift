@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 import _CryptoExtras
 
-@Suite("Signed tokens") struct SignedTokensTests {
+@Suite("Signed tokens", .needsOwnProcess) struct SignedTokensTests {
     private struct KeyPair: Sendable {
         var method: String
         var privateKey: String

@@ -15,7 +15,7 @@ import TestSupport
 import Testing
 
 /// The messages of a saved snapshot.
-@Suite struct SnapshotStreamTests {
+@Suite(.needsOwnProcess) struct SnapshotStreamTests {
     /// A backend file of some megabytes, committed.
     private func withBackend(_ body: (BackendFile, String) async throws -> Void) async throws {
         let directory = try PackageFiles.temporaryDirectory("snapshot-stream")

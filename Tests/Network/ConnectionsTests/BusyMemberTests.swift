@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Clients load all members alike. Probes and peers must get through all the same.
-@Suite struct BusyMemberTests {
+@Suite(.needsOwnProcess) struct BusyMemberTests {
     private final class Counter: Sendable {
         private let count: Atomic<Int> = Atomic(0)
         var value: Int { count.load(ordering: .relaxed) }

@@ -3,9 +3,10 @@ import MartletConnections
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import TestSupport
 import Testing
 
-@Suite struct ForwardProxyTests {
+@Suite(.needsOwnProcess) struct ForwardProxyTests {
     private func proxy(_ url: String = "proxy:3128", except: String = "") throws -> ForwardProxy {
         try #require(ForwardProxy(["HTTPS_PROXY": "", "https_proxy": url, "NO_PROXY": except, "no_proxy": ""]))
     }

@@ -2,9 +2,10 @@ import Base
 import MartletConnections
 import NIOCore
 import NIOPosix
+import TestSupport
 import Testing
 
-@Suite struct HTTPCallTests {
+@Suite(.needsOwnProcess) struct HTTPCallTests {
     /// Answers the first bytes of a request with a fixed text.
     private final class Script: ChannelInboundHandler {
         typealias InboundIn = ByteBuffer

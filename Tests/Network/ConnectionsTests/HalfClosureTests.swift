@@ -5,7 +5,7 @@ import NIOPosix
 import TestSupport
 import Testing
 
-@Suite struct HalfClosureTests {
+@Suite(.needsOwnProcess) struct HalfClosureTests {
     /// Answers each request with its path, after a while.
     private final class Slow: ChannelInboundHandler {
         typealias InboundIn = HTTPServerRequestPart

@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct HostLookupTests {
+@Suite(.needsOwnProcess) struct HostLookupTests {
     private let loop = MultiThreadedEventLoopGroup.singleton.next()
 
     private final class Names: Sendable {

@@ -9,7 +9,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct ListenerTests {
+@Suite(.needsOwnProcess) struct ListenerTests {
     private struct Listening {
         var port: Int
         var channel: any Channel

@@ -1,10 +1,11 @@
 import MartletConnections
 import NIOCore
 import NIOPosix
+import TestSupport
 import Testing
 
 /// Errors of the network are told in Go's words, not as nested Swift values.
-@Suite struct NetworkErrorTextTests {
+@Suite(.needsOwnProcess) struct NetworkErrorTextTests {
     @Test func refusedConnections() async throws {
         let group = MultiThreadedEventLoopGroup.singleton
         // A port that has just been free.

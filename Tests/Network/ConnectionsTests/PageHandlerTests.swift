@@ -2,9 +2,10 @@ import MartletConnections
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
+import TestSupport
 import Testing
 
-@Suite struct PageHandlerTests {
+@Suite(.needsOwnProcess) struct PageHandlerTests {
     /// Holds back every flush, like the socket of a client that does not read.
     private final class FullSocket: ChannelOutboundHandler {
         typealias OutboundIn = NIOAny

@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct RequestThrottleTests {
+@Suite(.needsOwnProcess) struct RequestThrottleTests {
     private final class Counter: Sendable {
         private let count = Atomic(0)
         var value: Int { count.load(ordering: .relaxed) }

@@ -7,13 +7,14 @@ import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import TestSupport
 import Testing
 
 private let echo = TestService.Method.echo.path
 private let hold = TestService.Method.hold.path
 private let calm: UInt32 = 11
 
-@Suite struct AbuseTests {
+@Suite(.needsOwnProcess) struct AbuseTests {
     @Test func endsRapidReset() throws {
         var configuration = HTTP2ServerConfiguration()
         configuration.resetBurst = 100
@@ -272,7 +273,7 @@ private let calm: UInt32 = 11
     }
 }
 
-@Suite struct DeafClientTests {
+@Suite(.needsOwnProcess) struct DeafClientTests {
     /// Each frame makes the server answer: streams that are refused, requests that fail, pings, settings.
     struct Flood: Sendable, CustomTestStringConvertible {
         var name: String

@@ -5,10 +5,11 @@ import MartletGzip
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 /// Clients that send more at once than the budget holds are slowed down, and none is refused.
-@Suite struct BackPressureTests {
+@Suite(.needsOwnProcess) struct BackPressureTests {
     private static let budget = 4 << 20
 
     private func client() throws -> InterleavingClient {

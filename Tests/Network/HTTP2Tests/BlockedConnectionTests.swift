@@ -3,10 +3,11 @@ import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import Synchronization
+import TestSupport
 import Testing
 
 /// A connection whose socket takes no more output.
-@Suite struct BlockedConnectionTests {
+@Suite(.needsOwnProcess) struct BlockedConnectionTests {
     private final class ReadCounter: ChannelOutboundHandler {
         typealias OutboundIn = ByteBuffer
         var reads = 0

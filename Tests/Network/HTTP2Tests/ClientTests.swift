@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Our client against our server, over sockets.
-@Suite struct ClientTests {
+@Suite(.needsOwnProcess) struct ClientTests {
     @Test func calls() async throws {
         try await withServer { live in
             let client = try await live.client()

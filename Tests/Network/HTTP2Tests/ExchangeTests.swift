@@ -3,12 +3,13 @@ import MartletHTTP2
 import NIOCore
 import NIOEmbedded
 import Synchronization
+import TestSupport
 import Testing
 
 private typealias Method = TestService.Method
 
 /// Calls whose clients send many messages.
-@Suite struct ExchangeTests {
+@Suite(.needsOwnProcess) struct ExchangeTests {
     private func open(_ stream: UInt32, _ method: Method, _ more: [(String, String)] = []) -> [UInt8] {
         Frame.headers(stream, Call.fields(method.path, more))
     }

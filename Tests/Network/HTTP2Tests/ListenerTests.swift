@@ -2,9 +2,10 @@ import MartletHTTP2
 import NIOCore
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
-@Suite struct ListenerTests {
+@Suite(.needsOwnProcess) struct ListenerTests {
     /// The loops on which connections were accepted, in order.
     private final class Accepted: Sendable {
         let loops = Mutex<[ObjectIdentifier]>([])

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Our two sides against those of others, where they are installed.
-@Suite(.serialized) struct PeerTests {
+@Suite(.serialized, .needsOwnProcess) struct PeerTests {
     @Test func callsPythonServer() async throws {
         let script = """
             import grpc, sys

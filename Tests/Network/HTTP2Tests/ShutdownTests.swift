@@ -7,7 +7,7 @@ import NIOPosix
 import TestSupport
 import Testing
 
-@Suite struct ShutdownTests {
+@Suite(.needsOwnProcess) struct ShutdownTests {
     /// Open calls are answered, later ones refused, then the connection ends.
     @Test func drains() async throws {
         try await withServer { live in
@@ -87,7 +87,7 @@ import Testing
     }
 }
 
-@Suite struct DetectionTests {
+@Suite(.needsOwnProcess) struct DetectionTests {
     /// Answers every request with its method and path.
     private final class HTTP1Echo: ChannelInboundHandler {
         typealias InboundIn = HTTPServerRequestPart

@@ -2,12 +2,13 @@ import HTTP2TestSupport
 import MartletHTTP2
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 private let stream = TestService.Method.stream.path
 
 /// Answers of many messages.
-@Suite struct StreamingTests {
+@Suite(.needsOwnProcess) struct StreamingTests {
     /// The request for `count` messages of `size` bytes; see ``TestService/Method/stream``.
     private func request(_ count: UInt8, size: Int, end: UInt8 = 0) -> [UInt8] {
         [count, end] + [16, 8, 0].map { UInt8(truncatingIfNeeded: size >> $0) }

@@ -11,7 +11,7 @@ import TestSupport
 import Testing
 
 /// What no member sends: each endpoint answers as etcd does, and goes on.
-@Suite(.serialized) struct BadInputTests {
+@Suite(.serialized, .needsOwnProcess) struct BadInputTests {
     private static let good: [String: String] = [
         "X-Etcd-Cluster-Id": "da3057c806f95c7e", "X-Server-From": "2", "X-Server-Version": "3.7.1",
         "X-Min-Cluster-Version": "3.0.0", "X-Peerurls": "http://127.0.0.1:1", "X-Raft-To": "1",

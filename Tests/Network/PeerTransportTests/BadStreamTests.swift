@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// A peer that gives what is no stream of raft messages: nothing of it reaches the member, and it is dialled again.
-@Suite(.serialized) struct BadStreamTests {
+@Suite(.serialized, .needsOwnProcess) struct BadStreamTests {
     /// Gives the same bytes as each stream, and nothing else.
     private static func rogue(_ stream: [UInt8], hangsUp: Bool) async throws -> RoguePeer {
         try await RoguePeer { request in

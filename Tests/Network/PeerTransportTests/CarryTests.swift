@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// How work gets from a member to the transport's event loop.
-@Suite(.serialized) struct CarryTests {
+@Suite(.serialized, .needsOwnProcess) struct CarryTests {
     /// A promotion whose leader is nobody that can be asked, which is told at once.
     private static let answeredAtOnce: PeerWork = {
         var work = PeerWork()

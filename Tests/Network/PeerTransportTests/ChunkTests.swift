@@ -2,10 +2,11 @@ import MartletPeerTransport
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
+import TestSupport
 import Testing
 
 /// HTTP's chunked coding, as streams use it past HTTP's own handlers.
-struct ChunkTests {
+@Suite(.needsOwnProcess) struct ChunkTests {
     private static func chunk(_ data: [UInt8]) -> ByteBuffer {
         var buffer = ByteBuffer()
         let writer = ChunkWriter(to: &buffer)

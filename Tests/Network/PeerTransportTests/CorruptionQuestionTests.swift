@@ -11,7 +11,7 @@ import TestSupport
 import Testing
 
 /// What members ask each other when their data may differ.
-@Suite(.serialized) struct CorruptionQuestionTests {
+@Suite(.serialized, .needsOwnProcess) struct CorruptionQuestionTests {
     private func pair() async throws -> (TestPeer, TestPeer) {
         let (a, b) = (try await TestPeer(1), try await TestPeer(2, servesDatabaseInsecurely: true))
         a.know(b)

@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// The two ends of a database between members: read ahead of a socket, and written behind one.
-@Suite(.serialized) struct DatabasePassageTests {
+@Suite(.serialized, .needsOwnProcess) struct DatabasePassageTests {
     private static let threads: NIOThreadPool = {
         let pool = NIOThreadPool(numberOfThreads: 2)
         pool.start()

@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Forwarded calls reach the leader whenever raft's messages do.
-@Suite(.serialized) struct ForwardingTests {
+@Suite(.serialized, .needsOwnProcess) struct ForwardingTests {
     private func work(_ requests: [(kind: LeaseRequest.Kind, lease: Int64)], from first: UInt64 = 0) -> PeerWork {
         var work = PeerWork()
         work.leaseRequests = zip(first..., requests).map {

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// An idle connection never keeps a peer out.
-@Suite(.serialized) struct IdleConnectionTests {
+@Suite(.serialized, .needsOwnProcess) struct IdleConnectionTests {
     private static let probe = "GET /raft/probing HTTP/1.1\r\nHost: x\r\n\r\n"
 
     @Test func aConnectionWithoutRequestsIsClosed() async throws {

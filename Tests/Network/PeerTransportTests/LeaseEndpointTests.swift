@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Questions about leases between members: as etcd asks them, and as it answers them.
-@Suite(.serialized) struct LeaseEndpointTests {
+@Suite(.serialized, .needsOwnProcess) struct LeaseEndpointTests {
     private func post(_ path: String, _ body: [UInt8], to peer: TestPeer) throws -> String {
         let socket = try RawSocket(port: peer.port)
         socket.send("POST \(path) HTTP/1.1\r\nHost: x\r\nContent-Length: \(body.count)\r\n\r\n")

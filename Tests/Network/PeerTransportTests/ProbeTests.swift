@@ -11,7 +11,7 @@ import TestSupport
 import Testing
 
 /// What members learn of each other by asking again and again.
-@Suite(.serialized) struct ProbeTests {
+@Suite(.serialized, .needsOwnProcess) struct ProbeTests {
     /// The machine's clock, ahead by so much.
     private struct SkewedClock: Clock {
         var milliseconds: Int64

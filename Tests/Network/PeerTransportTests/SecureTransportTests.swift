@@ -14,7 +14,7 @@ import TestSupport
 import Testing
 
 /// Transports that talk to each other over TLS, and those that must not.
-@Suite(.serialized) struct SecureTransportTests {
+@Suite(.serialized, .needsOwnProcess) struct SecureTransportTests {
     private func withAuthority(_ purpose: String, _ body: (TestAuthority) async throws -> Void) async throws {
         let directory = try PackageFiles.temporaryDirectory("secure-transport")
         defer { try? FileManager.default.removeItem(atPath: directory) }

@@ -14,7 +14,7 @@ import TestSupport
 import Testing
 
 /// Databases on their way to a peer: their speed, what is told of it, and what is counted.
-@Suite(.serialized) struct SnapshotTests {
+@Suite(.serialized, .needsOwnProcess) struct SnapshotTests {
     private func at(_ milliseconds: Int) -> Instant { Instant(nanoseconds: UInt64(milliseconds) * 1_000_000) }
 
     @Test("All snapshots together keep to the limit, and nothing is saved up")

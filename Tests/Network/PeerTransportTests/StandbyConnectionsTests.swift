@@ -7,7 +7,7 @@ import RaftCore
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct SpareLinesTests {
+@Suite(.serialized, .needsOwnProcess) struct SpareLinesTests {
     /// While one line waits for the answer to a probe, the other is left free for what cannot wait.
     @Test func oneLineIsAlwaysLeftFree() async throws {
         // What a leader that hears nobody sees of its peers.

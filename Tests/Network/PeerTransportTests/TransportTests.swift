@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// Transports that talk to each other over loopback.
-@Suite(.serialized) struct TransportTests {
+@Suite(.serialized, .needsOwnProcess) struct TransportTests {
     private func append(_ index: UInt64, to: TestPeer, from: TestPeer, bytes: Int = 10) -> Message {
         Message(
             type: .append, to: to.id, from: from.id, term: Term(3), logTerm: Term(3), index: LogIndex(index - 1),

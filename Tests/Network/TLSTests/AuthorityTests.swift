@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Which chains a file of trusted authorities admits. The verdicts are those of Go's `crypto/x509`.
-@Suite(.serialized) struct AuthorityTests {
+@Suite(.serialized, .needsOwnProcess) struct AuthorityTests {
     private static let certificates = #"""
         CA='basicConstraints=critical,CA:TRUE\n'
         LEAF='subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n'

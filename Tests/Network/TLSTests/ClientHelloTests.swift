@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Which clients offer to resume a session, told from their first message.
-@Suite(.serialized) struct ClientHelloTests {
+@Suite(.serialized, .needsOwnProcess) struct ClientHelloTests {
     /// A message in one record; `parts` are extensions, by number.
     static func hello(
         sessionID: Int = 0, _ extensions: [(type: UInt16, bytes: [UInt8])]? = nil, record: Int = 1 << 14

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Which of the endpoints that it has found in DNS a gateway takes.
-@Suite struct GatewayTargetTests {
+@Suite(.needsOwnProcess) struct GatewayTargetTests {
     private func isVerified(port: Int, _ files: TLSFiles, scheme: String = "https") async throws -> Bool {
         let tls = try client(files.settings { ($0.certificateFile, $0.keyFile) = ("", "") })
         let target = TCPGateway.Target(try ServerURL("\(scheme)://127.0.0.1:\(port)"))

@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// Servers and clients over loopback: who gets through, who does not, and that nobody else notices.
-@Suite(.serialized) struct HandshakeTests {
+@Suite(.serialized, .needsOwnProcess) struct HandshakeTests {
     @Test(arguments: [TLSProtocol.tls12, .tls13])
     func certificatesAreVerifiedBothWays(_ version: TLSProtocol) async throws {
         try await TLSFiles.with("handshakes") { files in

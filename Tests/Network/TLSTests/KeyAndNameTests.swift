@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// Keys and names that Go judges differently from the libraries.
-@Suite struct KeyAndNameTests {
+@Suite(.needsOwnProcess) struct KeyAndNameTests {
     /// Over TLS 1.2, where such a key can sign.
     @Test(arguments: [(512, false), (1023, false), (1024, true)])
     func shortRSAKeysAreRefused(bits: Int, isServed: Bool) async throws {

@@ -3,10 +3,11 @@ import MartletTLS
 import NIOCore
 import NIOPosix
 import Platform
+import TestSupport
 import Testing
 
 /// The parts that need no socket: names in certificates, revocation lists, cipher suites.
-@Suite struct PartsTests {
+@Suite(.needsOwnProcess) struct PartsTests {
     @Test(arguments: [
         ("example.com", ["example.com"], true), ("EXAMPLE.com.", ["example.COM"], true),
         ("a.example.com", ["*.example.com"], true), ("a.b.example.com", ["*.example.com"], false),

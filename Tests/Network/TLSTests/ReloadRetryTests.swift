@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct ReloadRetryTests {
+@Suite(.needsOwnProcess) struct ReloadRetryTests {
     @Test func aReloadThatFailedIsTriedAgain() async throws {
         try await TLSFiles.with("retries of reloads") { files in
             let pair = try await files.authority.issue("own", commonName: "first")

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Files that are replaced badly, or in forms that jobs produce.
-@Suite(.serialized) struct ReloadTests {
+@Suite(.serialized, .needsOwnProcess) struct ReloadTests {
     private func read(_ path: String) throws -> Data { try Data(contentsOf: URL(fileURLWithPath: path)) }
 
     private func replace(_ path: String, by content: Data) throws {

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Certificates that were good once: each one that a client is verified by counts, at each connection.
-@Suite(.serialized) struct RevocationTests {
+@Suite(.serialized, .needsOwnProcess) struct RevocationTests {
     @Test(arguments: [TLSProtocol.tls12, .tls13])
     func authoritiesInTheMiddleCount(_ version: TLSProtocol) async throws {
         try await TLSFiles.with("revocation of intermediate authorities") { files in

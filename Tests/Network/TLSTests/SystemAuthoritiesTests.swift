@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Where no file names authorities: those of the machine, which are read once.
-@Suite(.serialized) struct SystemAuthoritiesTests {
+@Suite(.serialized, .needsOwnProcess) struct SystemAuthoritiesTests {
     private func authorities(_ files: String..., directories: String...) -> SystemAuthorities {
         let environment = [
             "SSL_CERT_FILE": files.first ?? "/nowhere",

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 import martlet
 
-@Suite struct AuditLogTests {
+@Suite(.needsOwnProcess) struct AuditLogTests {
     private let silent = Logger(label: "") { _ in SwiftLogNoOpLogHandler() }
 
     private func line(_ number: Int) -> [UInt8] { Array("{\"n\":\(1000 + number)}\n".utf8) }

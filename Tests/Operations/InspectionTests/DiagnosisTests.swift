@@ -7,7 +7,7 @@ import SwiftProtobuf
 import TestSupport
 import Testing
 
-@Suite struct DiagnosisTests {
+@Suite(.needsOwnProcess) struct DiagnosisTests {
     private let now = 1_000_000_000
 
     /// The findings for three sound members, after a change of the first.

@@ -2,9 +2,10 @@ import MartletAdministration
 import MartletClient
 import MartletEtcdProto
 import SwiftProtobuf
+import TestSupport
 import Testing
 
-@Suite struct MemberFlagsTests {
+@Suite(.needsOwnProcess) struct MemberFlagsTests {
     /// Member 1 leads. Nil stands for etcd.
     private func pages(_ priorities: [Int?]) -> [MetricSamples] {
         priorities.enumerated().map { place, priority in

@@ -84,7 +84,19 @@ enum CodeRules {
                 report(number, "`\(name)` outside the files that may be unsafe")
             }
         }
-        return found
+        return found + suitesWithoutOwnProcess(file)
+    }
+
+    /// The helpers that show that a suite waits for other threads or processes, or measures its whole process.
+    static let ownProcessNames: [String] = ["becomesTrue", "TestServer", "withServer", "ProcessorTime.ofProcess"]
+
+    /// Reports the suites that would fail at random under a plain `swift test`, which CI does not run.
+    private static func suitesWithoutOwnProcess(_ file: SourceText) -> [Finding] {
+        guard let suite = file.lines.firstIndex(where: { $0.code.has("@Suite") }),
+            !file.lines.contains(where: { $0.code.has(".needsOwnProcess") }),
+            let name = ownProcessNames.first(where: { name in file.lines.contains { $0.code.has(name) } })
+        else { return [] }
+        return [Finding(path: file.path, line: suite + 1, message: "a suite with `\(name)` lacks `.needsOwnProcess`")]
     }
 
     /// A module that may have one unsafe file has at most one.

@@ -128,6 +128,10 @@ import Testing
             path: "Sources/Storage/WAL/A.swift", code: "let text = \"\"\"\n  as! fatalError(\n  \"\"\"", expected: nil),
         Violation(path: "Sources/Storage/WAL/A.swift", code: "/* as! */ let a = #\"try!\"#", expected: nil),
         Violation(path: "Sources/Storage/WAL/A.swift", code: "// TO" + "DO: later", expected: "TO" + "DO"),
+        Violation(path: "Tests/G/ATests/A.swift", code: "@Suite struct A { let a: TestServer }", expected: "lacks"),
+        Violation(
+            path: "Tests/G/ATests/A.swift", code: "@Suite(.needsOwnProcess) struct A { let a: TestServer }",
+            expected: nil),
         Violation(path: "Tests/G/ATests/A.swift", code: "@testable import WAL", expected: "@testable"),
         Violation(path: "Tests/G/ATests/A.swift", code: "let path = \"/ho" + "me/me\"", expected: "one machine"),
         Violation(path: "Tests/G/ATests/A.swift", code: "let path = \"docs/ho" + "me/me\"", expected: nil),

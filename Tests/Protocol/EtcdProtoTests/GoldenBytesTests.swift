@@ -7,7 +7,7 @@ import Testing
 
 /// The generated messages against bytes that etcd servers wrote: decoding them and encoding the result must give the
 /// same bytes, presence of zero fields included.
-@Suite struct GoldenBytesTests {
+@Suite(.needsOwnProcess) struct GoldenBytesTests {
     struct Golden: Sendable, CustomTestStringConvertible {
         var name: String
         var hex: String

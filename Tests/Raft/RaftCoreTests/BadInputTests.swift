@@ -1,9 +1,10 @@
 import Base
 import RaftCore
+import TestSupport
 import Testing
 
 /// What a peer may send wrongly: each has an error or is ignored, and leaves the node as it was.
-@Suite("Bad input") struct BadInputTests {
+@Suite("Bad input", .needsOwnProcess) struct BadInputTests {
     static let (one, two, three) = (MemberID(1), MemberID(2), MemberID(3))
 
     /// A follower of node 2 in term 5 with entries 2…4 of term 5 behind a snapshot at 1, committed up to 3.

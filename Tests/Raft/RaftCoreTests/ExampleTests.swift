@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The example that strangers start from, and the article that explains it.
-@Suite("Example") struct ExampleTests {
+@Suite("Example", .needsOwnProcess) struct ExampleTests {
     static func text(_ path: String) throws -> String {
         try String(contentsOfFile: PackageFiles.root + "/" + path, encoding: .utf8)
     }

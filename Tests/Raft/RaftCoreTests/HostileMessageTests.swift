@@ -6,7 +6,7 @@ import Testing
 
 /// Random and mutated messages, stepped into nodes in every role: a peer may lie as it likes, and no node traps, loses
 /// what it committed, or goes back in time.
-@Suite("Hostile messages") struct HostileMessageTests {
+@Suite("Hostile messages", .needsOwnProcess) struct HostileMessageTests {
     static let seedsInBlock: UInt64 = 25
 
     /// In a process of its own, where a trap is a failure of this test and not the end of all of them. Which seed it

@@ -1,5 +1,6 @@
 import Base
 import RaftCore
+import TestSupport
 import Testing
 
 /// A lone voter and the two queues of its storage, driven as a member drives it.
@@ -38,7 +39,7 @@ struct LoneVoter {
     }
 }
 
-@Suite("Lone voter") struct LoneVoterTests {
+@Suite("Lone voter", .needsOwnProcess) struct LoneVoterTests {
     static func bootstrapped() throws -> LoneVoter {
         var lone = try LoneVoter()
         try lone.node.bootstrap([FoundingPeer(id: MemberID(1), context: [7])])
@@ -133,7 +134,7 @@ struct LoneVoter {
     }
 }
 
-@Suite("Giving up leadership") struct StepDownTests {
+@Suite("Giving up leadership", .needsOwnProcess) struct StepDownTests {
     @Test("A leader that steps down keeps its term, sends nothing, and can be elected again")
     func stepsDown() throws {
         var voter = try LoneVoter()

@@ -1,9 +1,10 @@
 import Base
 import RaftCore
+import TestSupport
 import Testing
 
 /// How a node is made, driven and observed.
-@Suite("Raw node") struct RawNodeTests {
+@Suite("Raw node", .needsOwnProcess) struct RawNodeTests {
     static let one = MemberID(1)
 
     @Test func badSettingsAreRefused() {

@@ -1,8 +1,9 @@
 import Base
 import RaftCore
+import TestSupport
 import Testing
 
-@Suite("Memory storage") struct StorageTests {
+@Suite("Memory storage", .needsOwnProcess) struct StorageTests {
     static func entries(_ range: ClosedRange<UInt64>, term: UInt64 = 1) -> [Entry] {
         range.map { Entry(term: Term(term), index: LogIndex($0), data: [UInt8(truncatingIfNeeded: $0)]) }
     }

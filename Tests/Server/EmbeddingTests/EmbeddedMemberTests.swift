@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite(.serialized) struct EmbeddedMemberTests {
+@Suite(.serialized, .needsOwnProcess) struct EmbeddedMemberTests {
     typealias Failure = EmbeddedMember.Failure
 
     @Test func servesOnChosenPortsAndKeepsItsData() async throws {

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// What members leave of themselves in their host's process.
-@Suite(.serialized) struct LeakTests {
+@Suite(.serialized, .needsOwnProcess) struct LeakTests {
     /// Without those of the shared pools of Swift, which have the program's name or Dispatch's, and of NIO.
     private static func threads() throws -> [Substring] {
         let own = try lines("comm")

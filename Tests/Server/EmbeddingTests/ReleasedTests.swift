@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What earlier releases stored and served, as `Tests/Released` records it.
-@Suite(.serialized) struct ReleasedTests {
+@Suite(.serialized, .needsOwnProcess) struct ReleasedTests {
     private static let folder = PackageFiles.root + "/Tests/Released"
 
     private static func lines(_ name: String) throws -> [String] {

@@ -3,7 +3,7 @@ import Checkers
 import TestSupport
 import Testing
 
-@Suite struct LinearizabilityTests {
+@Suite(.needsOwnProcess) struct LinearizabilityTests {
     /// A history of one key, told by hand: `(client, call, end, action, answer)`; no end means no answer.
     private static func history(
         _ rows: [(Int, Int64, Int64?, KeyOperation.Action, KeyOperation.Answer?)]

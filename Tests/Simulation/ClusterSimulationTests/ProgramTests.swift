@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// `martlet-sim` as its users see it.
-@Suite struct ProgramTests {
+@Suite(.needsOwnProcess) struct ProgramTests {
     private func simulate(_ arguments: [String]) async throws -> Subprocess.Result {
         let program = URL(fileURLWithPath: CommandLine.arguments[0]).deletingLastPathComponent().path + "/martlet-sim"
         return try await Subprocess.run(

@@ -3,10 +3,11 @@ import ClusterSimulation
 import Foundation
 import MartletMemberCore
 import Simulation
+import TestSupport
 import Testing
 
 /// The standard scenarios, each with seeds that are the same every time, and some with seeds that nobody has seen.
-@Suite struct ScenarioTests {
+@Suite(.needsOwnProcess) struct ScenarioTests {
     private static let environment = ProcessInfo.processInfo.environment
 
     /// - Returns: the counts of the run.

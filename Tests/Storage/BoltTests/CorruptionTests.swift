@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Damaged files without our checksums, as bbolt writes them, give an error or do no harm.
-@Suite struct CorruptionTests {
+@Suite(.needsOwnProcess) struct CorruptionTests {
     /// A file with nested and inline buckets, branches and overflow pages.
     private func sample(pageSize: Int) throws -> [UInt8] {
         let disk = SimDisk()

@@ -8,7 +8,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct DatabaseTests {
+@Suite(.needsOwnProcess) struct DatabaseTests {
     @Test func locksAndLifeCycle() throws {
         let disk = SimDisk()
         let options = smallOptions()

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What we write is opened and checked by the real `etcdutl snapshot status`, which runs bbolt's own consistency check.
-@Suite struct EtcdutlTests {
+@Suite(.needsOwnProcess) struct EtcdutlTests {
     struct Status: Decodable {
         var hash: UInt32
         var revision: Int64

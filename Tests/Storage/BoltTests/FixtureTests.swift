@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Files that released etcd servers wrote, compared with dumps of another decoder.
-@Suite struct FixtureTests {
+@Suite(.needsOwnProcess) struct FixtureTests {
     static let archives: [(version: String, archive: String, databases: [String])] =
         ["etcd-3.4.23", "etcd-3.5.1", "etcd-3.6.14", "etcd-3.7.1"].flatMap { version in
             [

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Copies of a version, taken while commits go on.
-@Suite struct HotBackupTests {
+@Suite(.needsOwnProcess) struct HotBackupTests {
     /// Commits random changes to a database and to a model of it.
     private struct Writer {
         let database: Database

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Random transactions against a model, with reopening and checking.
-@Suite struct ModelTests {
+@Suite(.needsOwnProcess) struct ModelTests {
     /// Seeds with page sizes; in the long form some fifteen million puts and deletes.
     static let runs: [(seed: Int, pageSize: Int)] = (1...(isSoak ? 60 : 8)).map { seed in
         (seed, [4096, 1024, 2048, 4096, 8192, 16384, 32768, 65536][seed % 8])

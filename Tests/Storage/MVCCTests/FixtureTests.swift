@@ -10,7 +10,7 @@ import TestSupport
 import Testing
 
 /// Stores that released etcd servers wrote, opened and compared with what those servers answered.
-@Suite struct FixtureTests {
+@Suite(.needsOwnProcess) struct FixtureTests {
     private struct Expected: Decodable {
         struct KeyValue: Decodable, Equatable {
             var key: Data

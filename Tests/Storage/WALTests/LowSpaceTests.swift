@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// A log on a disk with little or no free space.
-@Suite struct LowSpaceTests {
+@Suite(.needsOwnProcess) struct LowSpaceTests {
     private static let first: String = "wal/0000000000000000-0000000000000000.wal"
     private static let size: Int64 = 64_000
     private let disk: SimDisk = SimDisk()

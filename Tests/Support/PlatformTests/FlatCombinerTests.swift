@@ -6,7 +6,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("FlatCombiner") struct FlatCombinerTests {
+@Suite("FlatCombiner", .needsOwnProcess) struct FlatCombinerTests {
     /// What the iterations have seen.
     private struct Ledger {
         var seen: [Int] = []

@@ -4,7 +4,7 @@ import Platform
 import TestSupport
 import Testing
 
-@Suite("LinuxDisk") struct LinuxDiskTests {
+@Suite("LinuxDisk", .needsOwnProcess) struct LinuxDiskTests {
     let disk = LinuxDisk()
 
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }

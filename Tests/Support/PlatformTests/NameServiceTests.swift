@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite struct NameServiceTests {
+@Suite(.needsOwnProcess) struct NameServiceTests {
     /// An answer to a question for `_s._tcp.d.`, with one record of each argument's type and data, owner by pointer.
     private func message(_ records: [(type: UInt8, data: [UInt8])], announced: UInt8? = nil) -> [UInt8] {
         var bytes: [UInt8] = [0, 1, 0x81, 0x80, 0, 1, 0, announced ?? UInt8(records.count), 0, 0, 0, 0]

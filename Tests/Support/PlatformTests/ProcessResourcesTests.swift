@@ -1,8 +1,9 @@
 import MartletPlatformLinux
 import PlatformSim
+import TestSupport
 import Testing
 
-@Suite struct ProcessResourcesTests {
+@Suite(.needsOwnProcess) struct ProcessResourcesTests {
     private func resources(_ files: [String: String]) throws -> ProcessResources {
         let disk = SimDisk()
         for (path, text) in files { try disk.install(Array(text.utf8), at: path) }

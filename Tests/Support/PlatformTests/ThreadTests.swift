@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Threads") struct ThreadTests {
+@Suite("Threads", .needsOwnProcess) struct ThreadTests {
     @Test("A wake-up before the sleep is not lost; two count as one; a deadline ends it")
     func parker() {
         let parker = Parker()

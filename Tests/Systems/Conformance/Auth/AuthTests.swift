@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Users, roles and tokens, beside real etcds and in clusters with them.
-@Suite(.serialized) struct AuthTests {
+@Suite(.serialized, .needsOwnProcess) struct AuthTests {
     /// Both servers hash passwords with the lowest cost, so that most of the time is not spent on it.
     private static let cheap = ["--bcrypt-cost=4"]
 

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Random sessions with users, roles, tokens and leases, whose calls go to any member of a mixed cluster.
-@Suite struct MixedAuthTests {
+@Suite(.needsOwnProcess) struct MixedAuthTests {
     @Test(arguments: [false, true]) func membersAgreeWithEtcd35(signsTokens: Bool) async throws {
         guard let etcd = Programs.etcd35(for: "users in a mixed cluster") else { return }
         try await run(beside: etcd, signsTokens: signsTokens, isWithin35: true)

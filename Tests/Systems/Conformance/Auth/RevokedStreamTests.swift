@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// The calls at a running member that stay open while their user loses its access.
-@Suite(.serialized) struct RevokedStreamTests {
+@Suite(.serialized, .needsOwnProcess) struct RevokedStreamTests {
     private final class Call: Sendable {
         let state = Mutex<(messages: Int, end: Answer?)>((0, nil))
 

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Every call of every service with no token, a bad one, and those of users with and without rights.
-@Suite(.serialized) struct RightsTests {
+@Suite(.serialized, .needsOwnProcess) struct RightsTests {
     /// What a call needs while authentication is on.
     private enum Need {
         case nothing

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Members and clients that speak TLS, of Martlet alone and mixed with etcd; and everybody who must be kept out.
-@Suite(.serialized) struct SecureClusterTests {
+@Suite(.serialized, .needsOwnProcess) struct SecureClusterTests {
     private static func hasCurl(for purpose: String) -> Bool {
         if FileManager.default.isExecutableFile(atPath: curlPath) { return true }
         Skip.test("\(purpose) (no curl; get it with `apt-get install curl`)")

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What tokens are good for as they age, and at members that have not issued them.
-@Suite(.serialized) struct TokenLifetimeTests {
+@Suite(.serialized, .needsOwnProcess) struct TokenLifetimeTests {
     private let key = Data("k".utf8)
 
     /// - Returns: root's token.

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What `make cluster` runs: a cluster on this machine with everybody's log lines in one view.
-@Suite(.serialized) struct ClusterScriptTests {
+@Suite(.serialized, .needsOwnProcess) struct ClusterScriptTests {
     @Test(arguments: [3, 5]) func startsShowsAndEndsAllMembers(count: Int) async throws {
         guard let martlet = Programs.martlet(for: "a cluster of \(count) by its script") else { return }
         let directory = try PackageFiles.temporaryDirectory("script")

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Clusters of several members, of Martlet alone and mixed with etcd.
-@Suite(.serialized) struct ClusterTests {
+@Suite(.serialized, .needsOwnProcess) struct ClusterTests {
     static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     /// etcd keeps the last 5,000 entries for slow followers; whoever is further behind gets a snapshot.

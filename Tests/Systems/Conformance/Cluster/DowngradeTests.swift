@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Downgrades as etcd's members log them, and as they answer each other.
-@Suite(.serialized) struct DowngradeTests {
+@Suite(.serialized, .needsOwnProcess) struct DowngradeTests {
     private static let curl = "/usr/bin/curl"
 
     private func ask(

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Streams whose clients require a leader, while leaders change and when there is none.
-@Suite(.serialized) struct LeaderlessStreamTests {
+@Suite(.serialized, .needsOwnProcess) struct LeaderlessStreamTests {
     private final class Stream: Sendable {
         private final class End: Sendable { let status = Mutex<String?>(nil) }
 

@@ -7,7 +7,7 @@ import Testing
 
 /// Every method at members that are founding, joining, returning, learning or cut off, with and without a token. The
 /// states that a process passes too quickly are in `MemberTests.AdmissionTests`.
-@Suite(.serialized) struct MemberStateTests {
+@Suite(.serialized, .needsOwnProcess) struct MemberStateTests {
     private enum Expected: Equatable {
         case served
         case held

@@ -6,7 +6,7 @@ import Testing
 
 /// URLs of members, good and odd: Martlet takes what etcd takes and keeps the same text, and refuses the rest with
 /// etcd's error. An etcd that has to apply a bad one ends, and ends again at each start.
-@Suite(.serialized) struct MemberURLTests {
+@Suite(.serialized, .needsOwnProcess) struct MemberURLTests {
     /// Both programs answer these alike.
     static let urls = [
         "http://127.0.0.1:1", "HTTP://127.0.0.1:1", " http://127.0.0.1:1 ", "https://LocalHost:1", "http://:1",

@@ -6,7 +6,7 @@ import Testing
 
 /// A member that knows no leader, and a leader whose successor does not take over: what clients are told, and when,
 /// beside a real etcd. `MemberTests.LeaderlessTests` has the exact times, on a simulated clock.
-@Suite(.serialized) struct NoLeaderTests {
+@Suite(.serialized, .needsOwnProcess) struct NoLeaderTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     /// When both answer.

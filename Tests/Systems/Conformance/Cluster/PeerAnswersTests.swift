@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// What a member of etcd and one of Martlet answer on their peer ports to the same questions, good and bad.
-@Suite(.serialized) struct PeerAnswersTests {
+@Suite(.serialized, .needsOwnProcess) struct PeerAnswersTests {
     /// A server, with what differs from one cluster to the next.
     private struct Asked {
         var port: Int

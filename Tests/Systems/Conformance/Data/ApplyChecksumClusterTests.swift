@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// Members compare what entries did, over the real transport, and etcd does not notice.
-@Suite(.serialized) struct ApplyChecksumClusterTests {
+@Suite(.serialized, .needsOwnProcess) struct ApplyChecksumClusterTests {
     @Test func martletsAgreeAndEtcdIsNotDisturbed() async throws {
         guard let martlet = Programs.martlet(for: "comparing members"), let etcd = Programs.etcd35(for: "not noticing")
         else { return }

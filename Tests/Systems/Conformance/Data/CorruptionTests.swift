@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Real processes whose data have come apart, of Martlet alone and mixed with etcd.
-@Suite(.serialized) struct CorruptionTests {
+@Suite(.serialized, .needsOwnProcess) struct CorruptionTests {
     private func alter(_ i: Int, in cluster: ClusterUnderTest) async throws {
         await cluster.stop(i)
         try AlteredStore.changeNewestValue(

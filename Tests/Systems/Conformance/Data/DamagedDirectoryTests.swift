@@ -6,7 +6,7 @@ import Testing
 /// Every broken golden directory through Martlet's program: it starts where etcd starts (and where the rest of the
 /// directory has all that is missing), refuses elsewhere with a line that says what, where and what to do, and leaves
 /// the directory as it was.
-@Suite(.serialized) struct DamagedDirectoryTests {
+@Suite(.serialized, .needsOwnProcess) struct DamagedDirectoryTests {
     enum Outcome: Sendable {
         /// It starts; the log says these things.
         case starts([String])

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// The data directory goes back and forth between the programs.
-@Suite(.serialized) struct DataFileTests {
+@Suite(.serialized, .needsOwnProcess) struct DataFileTests {
     /// A small history: overwrites, deletes, a transaction, a compaction.
     static let history: [KVRequest] =
         (0..<200).map { EdgeCase.put("k\($0 % 40)", value: "value \($0)") }

@@ -8,7 +8,7 @@ import Testing
 /// and by Martlet: the answers are the same, but where the table says why not.
 ///
 /// Of 3.6 and 3.7, where they cannot be had, the golden directories stand for them: `WayBackTests`, `FixtureTests`.
-@Suite(.serialized) struct DirectoryKindsTests {
+@Suite(.serialized, .needsOwnProcess) struct DirectoryKindsTests {
     struct Case: Sendable, CustomTestStringConvertible {
         var kind: DirectoryKind
         var release: DirectoryKind.Release

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Runs the commands of "Rescue a lone member" as the manual prints them.
-struct FullDiskRescueTests {
+@Suite(.needsOwnProcess) struct FullDiskRescueTests {
     private func commands() throws -> [String] {
         let page: String = try String(contentsOfFile: PackageFiles.root + "/docs/operating/space.md", encoding: .utf8)
         return page.split(separator: "\n").drop { $0 != "### Rescue a lone member" }.dropFirst()

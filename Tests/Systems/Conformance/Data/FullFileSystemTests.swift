@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// A member whose file system is really full: a small one in memory, which needs root.
-struct FullFileSystemTests {
+@Suite(.needsOwnProcess) struct FullFileSystemTests {
     @Test("Reads go on and puts are refused; puts go on when there is space, and nothing is lost after a kill")
     func readsGoOn() async throws {
         guard let program = Programs.martlet(for: "a full file system") else { return }

@@ -6,7 +6,7 @@ import Testing
 
 /// Every move of data between Martlet and a release of etcd, with kills on the way. A move works, or is refused before
 /// anything changes and works after a downgrade.
-@Suite(.serialized) struct MoveTests {
+@Suite(.serialized, .needsOwnProcess) struct MoveTests {
     enum Way: CaseIterable { case directory, snapshot, liveMember }
 
     enum Release: Int, CaseIterable {

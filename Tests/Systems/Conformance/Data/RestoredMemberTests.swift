@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// The log of a restored member never held the restored keys.
-@Suite(.serialized) struct RestoredMemberTests {
+@Suite(.serialized, .needsOwnProcess) struct RestoredMemberTests {
     /// Runs `body` with a stopped member that was restored with the key `old` and has got the key `new` since.
     private func withRestored(_ body: (ClusterUnderTest, ServerProgram) async throws -> Void) async throws {
         let purpose = "a restored member"

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// A cluster that has lived through etcd 3.4 and 3.5 before it runs Martlet.
-@Suite(.serialized) struct UpgradedClusterTests {
+@Suite(.serialized, .needsOwnProcess) struct UpgradedClusterTests {
     /// etcd 3.4 salts the password on each member.
     @Test func aUserOfEtcd34MakesNoMembersDiffer() async throws {
         let purpose = "an upgraded cluster"

@@ -6,7 +6,7 @@ import Testing
 
 /// Data directories that released etcd servers left, served by Martlet's program; and then by etcd of the same minor
 /// version again, with everything old and new.
-@Suite(.serialized) struct WayBackTests {
+@Suite(.serialized, .needsOwnProcess) struct WayBackTests {
     struct Case: Sendable, CustomTestStringConvertible {
         var version: String
         var archive: String

@@ -195,7 +195,7 @@ extension Drill {
 }
 
 /// The control: the comparison fails what it is meant to fail.
-@Suite struct DrillClientComparisonTests {
+@Suite(.needsOwnProcess) struct DrillClientComparisonTests {
     @Test func eachRuleCanFail() {
         typealias Figures = Drill.ClientFigures
         #expect(Figures(pause: .seconds(2)).objection(beside: Figures()) == nil)

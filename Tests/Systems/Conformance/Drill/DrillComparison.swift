@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 /// Judges Martlet by what etcd's clients have seen under the same fault.
@@ -76,7 +77,7 @@ extension DrillComparison.Figures {
 private func seconds(_ time: Duration) -> String { "\((time / .milliseconds(100)).rounded() / 10) s" }
 
 /// The control: the comparison fails what it is meant to fail.
-@Suite struct DrillComparisonTests {
+@Suite(.needsOwnProcess) struct DrillComparisonTests {
     private typealias Call = DrillProbe.Record.Call
 
     private let start: ContinuousClock.Instant = .now

@@ -1,4 +1,5 @@
 import Base
+import TestSupport
 import Testing
 
 /// What all rows of one run have in common besides their faults. The run's seed decides it.
@@ -41,7 +42,7 @@ extension DrillSurroundings {
     }
 }
 
-@Suite struct DrillSurroundingsTests {
+@Suite(.needsOwnProcess) struct DrillSurroundingsTests {
     @Test func seedsDrawAllSurroundingsAndTheirWordsRepeatThem() throws {
         let drawn = try (1...200).map { try DrillSurroundings(seed: UInt64($0)) }
         #expect(Set(drawn).count == 16)

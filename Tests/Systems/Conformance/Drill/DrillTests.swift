@@ -7,7 +7,7 @@ import Testing
 
 /// `make drill`: three members with TLS and authentication, under load, through faults that last. The checkers of the
 /// simulation judge what clients were told; `DrillProbe` demands progress. See docs/internals/testing.md.
-@Suite(.serialized) struct DrillTests {
+@Suite(.serialized, .needsOwnProcess) struct DrillTests {
     /// Rows that have not begun.
     private final class Queue: Sendable {
         private let rows: Mutex<ArraySlice<DrillRow>>

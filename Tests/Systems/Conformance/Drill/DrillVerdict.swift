@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 /// Judges progress during a fault. It demands no speed, which belongs to benchmarks, but reports it.
@@ -89,7 +90,7 @@ struct DrillVerdict {
 }
 
 /// The control: the verdict fails what it is meant to fail.
-@Suite struct DrillVerdictTests {
+@Suite(.needsOwnProcess) struct DrillVerdictTests {
     private let start = ContinuousClock.now
 
     private func judge(

@@ -1,3 +1,4 @@
+import TestSupport
 import Testing
 
 /// Judges what the holders of a row have seen. No lease ends before its promise, and none is lost that etcd keeps.
@@ -88,7 +89,7 @@ extension DrillRow {
 }
 
 /// The control: the verdict fails what it is meant to fail.
-@Suite struct LeaseVerdictTests {
+@Suite(.needsOwnProcess) struct LeaseVerdictTests {
     private let start: ContinuousClock.Instant = .now
 
     /// Each holder has had an answer every 2 s for 20 s. The ID of its lease is its place.

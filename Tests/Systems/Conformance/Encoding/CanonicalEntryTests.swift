@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// What a Martlet is asked for has the same effect on etcds beside it, in whatever form the client writes it.
-@Suite(.serialized) struct CanonicalEntryTests {
+@Suite(.serialized, .needsOwnProcess) struct CanonicalEntryTests {
     /// A stall of a second causes no election.
     private static let arguments = ["--election-timeout", "3000"]
 

@@ -12,7 +12,7 @@ import Testing
 
 /// Requests that were right before their bytes were changed at random: as protobuf in an intact call, as JSON in an
 /// intact HTTP request, as the frames of a whole connection, and as what members send each other.
-@Suite(.serialized) struct MutationTests {
+@Suite(.serialized, .needsOwnProcess) struct MutationTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let isSoak = environment["MARTLET_SOAK"] != nil
     /// `MARTLET_SEED=7` repeats what the log of a failure names.

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Members of Martlet and etcd keep equal data, in whatever form requests come.
-@Suite(.serialized) struct OddRequestTests {
+@Suite(.serialized, .needsOwnProcess) struct OddRequestTests {
     static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     enum Mix: String, CaseIterable {

@@ -10,7 +10,7 @@ import Testing
 ///
 /// The long form can be taken in pieces: `MARTLET_FAULTS=slowNetwork,leaderDeaf` and `MARTLET_FAULT_ROUNDS=8`; with
 /// other timers, `MARTLET_ELECTION_TIMEOUT=1000` (ms; heartbeats come at a tenth).
-@Suite(.serialized) struct FaultTests {
+@Suite(.serialized, .needsOwnProcess) struct FaultTests {
     private static let environment = ProcessInfo.processInfo.environment
     static let isSoak = environment["MARTLET_SOAK"] != nil
 

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// A member under load is killed again and again; after every start all that it ever acknowledged is there, once.
-@Suite(.serialized) struct KillTests {
+@Suite(.serialized, .needsOwnProcess) struct KillTests {
     static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
     static let writers = 8
 

@@ -6,7 +6,7 @@ import Testing
 
 /// A database on its way to a member that is far behind, whose connection breaks in the middle, twice: a later attempt
 /// brings it, nothing of the others stays, and the logs tell what happened. See docs/internals/storage.md.
-@Suite(.serialized) struct SnapshotCutTests {
+@Suite(.serialized, .needsOwnProcess) struct SnapshotCutTests {
     private static let cuts = 2
     /// How much of a snapshot goes through before it is cut.
     private static let cutAfter = 4 << 20

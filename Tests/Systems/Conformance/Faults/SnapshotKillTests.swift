@@ -7,7 +7,7 @@ import Testing
 
 /// A member that is far behind gets a snapshot, and is killed at some moment of its reception and adoption, again and
 /// again. Whatever was on its disk then, the next start finishes it, or takes another snapshot.
-@Suite(.serialized) struct SnapshotKillTests {
+@Suite(.serialized, .needsOwnProcess) struct SnapshotKillTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     /// When the process is killed.

@@ -6,7 +6,7 @@ import Testing
 
 /// Three members whose leaders change, are killed and stopped, while clients write, compact, and watch: every watch
 /// tells every event of its range once, in order, in whole revisions.
-@Suite(.serialized) struct WatchFaultTests {
+@Suite(.serialized, .needsOwnProcess) struct WatchFaultTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     @Test func everythingOnce() async throws {

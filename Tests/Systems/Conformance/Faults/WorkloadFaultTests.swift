@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// The simulation's clients on real servers, whose processes are killed and stopped, and whose networks and disks fail.
-@Suite(.serialized) struct WorkloadFaultTests {
+@Suite(.serialized, .needsOwnProcess) struct WorkloadFaultTests {
     enum Server {
         case martlet
         /// The control: what the clients expect of Martlet, etcd does, too.

@@ -4,12 +4,12 @@ import Testing
 
 // The web console in a headless Chromium, by the tests of `Tests/Server/Console`. Two suites, to run side by side.
 
-@Suite(.serialized) struct ConsoleKeyTests {
+@Suite(.serialized, .needsOwnProcess) struct ConsoleKeyTests {
     @Test func keys() async throws { try await run("test_keys") }
     @Test func parsersAndFormats() async throws { try await run("test_properties") }
 }
 
-@Suite(.serialized) struct ConsoleClusterTests {
+@Suite(.serialized, .needsOwnProcess) struct ConsoleClusterTests {
     @Test func usersAndOrigins() async throws { try await run("test_access") }
     @Test func failingClusters() async throws { try await run("test_cluster") }
 

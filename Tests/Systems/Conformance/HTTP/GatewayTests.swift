@@ -9,7 +9,7 @@ import TestSupport
 import Testing
 
 /// The JSON gateway beside that of etcd 3.5.1, and under clients that mean it no good.
-@Suite(.serialized) struct GatewayTests {
+@Suite(.serialized, .needsOwnProcess) struct GatewayTests {
     @Test func answersAgreeWithEtcd() async throws {
         let purpose = "the JSON gateway"
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose) else { return }

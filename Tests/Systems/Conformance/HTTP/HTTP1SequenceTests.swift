@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Generated sequences of requests on one connection get the statuses that Go's server gives them.
-@Suite struct HTTP1SequenceTests {
+@Suite(.needsOwnProcess) struct HTTP1SequenceTests {
     private static let range = #"{"key":"aw=="}"#
     private static let post = "POST /v3/kv/range HTTP/1.1\r\nHost: m\r\n"
     private static let body = "Content-Length: \(range.count)\r\n\r\n\(range)"

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// A member behind the proxies of `deploy/proxies`, with mutual TLS on both sides, and what proxies send.
-@Suite(.serialized) struct ProxyTests {
+@Suite(.serialized, .needsOwnProcess) struct ProxyTests {
     @Test(arguments: ["haproxy", "nginx"]) func grpcAndJSONPass(name: String) async throws {
         let purpose = "a member behind \(name)"
         guard FileManager.default.isExecutableFile(atPath: "/usr/sbin/\(name)") else {

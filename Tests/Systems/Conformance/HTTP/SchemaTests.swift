@@ -6,7 +6,7 @@ import Testing
 /// Schemathesis makes requests of the gateway's description, right ones and wrong ones. None may end the server or be
 /// answered with a server error, and all answers must be as `/openapi.json` describes them.
 /// `Tests/Systems/Clients/schemathesis.toml` says what is checked.
-@Suite(.serialized) struct SchemaTests {
+@Suite(.serialized, .needsOwnProcess) struct SchemaTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     /// The usual form takes each field's limits, always the same; the long one adds random requests and sequences.

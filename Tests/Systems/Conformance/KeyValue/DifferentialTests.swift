@@ -6,7 +6,7 @@ import Testing
 
 /// The same seeded requests, one after the other, to Martlet and to a real etcd 3.5.1; every answer is compared field
 /// by field.
-@Suite(.serialized) struct DifferentialTests {
+@Suite(.serialized, .needsOwnProcess) struct DifferentialTests {
     static var isSoak: Bool { ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil }
 
     @Test(arguments: isSoak ? UInt64(1)...20 : 1...3) func randomRequests(seed: UInt64) async throws {

@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// `KV.RangeStream` of a running member.
-@Suite(.serialized) struct RangeStreamTests {
+@Suite(.serialized, .needsOwnProcess) struct RangeStreamTests {
     private static let everything = Etcdserverpb_RangeRequest.with {
         $0.key = Data([0])
         $0.rangeEnd = Data([0])

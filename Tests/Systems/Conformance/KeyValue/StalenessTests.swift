@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Reads with `martlet-max-staleness-ms` at members that are stopped, replaced and left behind.
-@Suite(.serialized) struct StalenessTests {
+@Suite(.serialized, .needsOwnProcess) struct StalenessTests {
     private static let limit = 300
 
     private func read(_ client: UnaryClient, serializable: Bool = false) async throws -> Answer {

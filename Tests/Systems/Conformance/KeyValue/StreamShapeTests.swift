@@ -9,7 +9,7 @@ import Testing
 /// The single messages of a stream are part of the protocol, because clients act on one without waiting for the next.
 /// Martlet's and etcd's have the same fields in the first message, in the last one, and in those between. Their sizes
 /// and their number may differ. `MARTLET_SEED=N` runs a single seed.
-@Suite(.serialized) struct StreamShapeTests {
+@Suite(.serialized, .needsOwnProcess) struct StreamShapeTests {
     private static let seeds: [UInt64] =
         ProcessInfo.processInfo.environment["MARTLET_SEED"].flatMap { UInt64($0) }.map { [$0] }
         ?? [1, .random(in: 1_000...999_999)]

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Bytes on the client port that no client of etcd's would send: the connection may end, the server must not.
-@Suite(.serialized) struct BadBytesTests {
+@Suite(.serialized, .needsOwnProcess) struct BadBytesTests {
     static let preface = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
 
     /// An HTTP/2 frame.

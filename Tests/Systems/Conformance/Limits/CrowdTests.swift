@@ -9,7 +9,7 @@ import Testing
 
 /// Many clients at once that take nothing of what they ask for, or that all send much, beside one that behaves: what
 /// they cost the member together is bounded, and the other one hardly notices.
-@Suite(.serialized) struct CrowdTests {
+@Suite(.serialized, .needsOwnProcess) struct CrowdTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let isSoak = environment["MARTLET_SOAK"] != nil
     /// Without optimisation everything takes longer; `make soak` has a release build.

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What etcd serves within a memory limit, Martlet serves within the same.
-@Suite(.serialized, .timeLimit(.minutes(10))) struct HeavyLoadTests {
+@Suite(.serialized, .timeLimit(.minutes(10)), .needsOwnProcess) struct HeavyLoadTests {
     /// The smallest budget has 64 MiB, of which one client's share is half.
     @Test(arguments: HeavyLoad.all) func isServedBeyondItsShareOfTheBudget(load: HeavyLoad) async throws {
         guard let martlet = Programs.martlet(for: "heavy loads") else { return }

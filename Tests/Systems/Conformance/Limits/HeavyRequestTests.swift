@@ -8,7 +8,7 @@ import Testing
 /// Requests of at most 1.5 MiB that mean much work, at the leader of three members that are written to all the time:
 /// none may keep the cluster from taking other writes for an election timeout. See
 /// docs/internals/member.md.
-@Suite(.serialized) struct HeavyRequestTests {
+@Suite(.serialized, .needsOwnProcess) struct HeavyRequestTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
     /// The short form runs on a build without optimisation.
     private static let keys = isSoak ? 100_000 : 4_000

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Clients that read all they get, and together ask for several times the server's memory budget.
-@Suite struct HonestLoadTests {
+@Suite(.needsOwnProcess) struct HonestLoadTests {
     private static let budget = ["--client-memory-bytes=\(32 << 20)"] + MemberStopwatch.arguments
 
     private func put(_ key: String, bytes: Int, _ client: AuthClient) async throws {

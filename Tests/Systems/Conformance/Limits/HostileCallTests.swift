@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Clients that send what no library does, on both ports of a member, while another one puts.
-@Suite(.serialized) struct HostileCallTests {
+@Suite(.serialized, .needsOwnProcess) struct HostileCallTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let isSoak = environment["MARTLET_SOAK"] != nil
     /// Without optimisation everything takes longer; `make soak` has a release build.

@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// Clients that send and never read, on both ports, while another client puts.
-@Suite(.serialized) struct HostileConnectionTests {
+@Suite(.serialized, .needsOwnProcess) struct HostileConnectionTests {
     struct Flood: Sendable, CustomTestStringConvertible {
         var name: String
         var toPeerPort = false

@@ -9,7 +9,7 @@ import Testing
 
 /// Whoever reaches a plain peer port can speak in a member's name. No single message of it ends a member, now or at its
 /// next start.
-@Suite(.serialized) struct HostilePeerTests {
+@Suite(.serialized, .needsOwnProcess) struct HostilePeerTests {
     /// A member as somebody sees it who forges messages to it in another one's name.
     private struct Target {
         var port: Int

@@ -10,7 +10,7 @@ import Testing
 
 /// Watches of clients that ask for nonsense, for too much, or do not read: an error or a bounded buffer for them, and
 /// nothing that other clients notice.
-@Suite(.serialized) struct HostileWatchTests {
+@Suite(.serialized, .needsOwnProcess) struct HostileWatchTests {
     private static let isOptimised = ProcessInfo.processInfo.environment["MARTLET_BINARY"] != nil
     private static let path = "/etcdserverpb.Watch/Watch"
     /// How long others may wait.

@@ -8,7 +8,7 @@ import Testing
 
 /// Connections that nobody uses, more than the process may open files for: the member keeps what it needs for itself
 /// and for those that are connected.
-@Suite(.serialized) struct IdleConnectionTests {
+@Suite(.serialized, .needsOwnProcess) struct IdleConnectionTests {
     private static let purpose = "idle connections at a low limit of open files"
     /// Soft and hard limit of the server; etcd needs more than 150.
     private static let fileLimit = 300

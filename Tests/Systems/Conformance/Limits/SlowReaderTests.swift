@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Clients that take a megabyte of their responses and then pause, at a member with the least memory for clients.
-@Suite(.serialized) struct SlowReaderTests {
+@Suite(.serialized, .needsOwnProcess) struct SlowReaderTests {
     private static let list = Etcdserverpb_RangeRequest.with {
         ($0.key, $0.rangeEnd) = (Data("k".utf8), Data("l".utf8))
     }

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Calls that give a member's own threads work, many at once: what the member owes itself is done all the same.
-@Suite(.serialized) struct SnapshotBurstTests {
+@Suite(.serialized, .needsOwnProcess) struct SnapshotBurstTests {
     private struct Refused: Error {
         var text: String
     }

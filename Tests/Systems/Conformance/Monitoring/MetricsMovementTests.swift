@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// A metric that never changes is worse than none: whoever looks at it believes it.
-@Suite(.serialized) struct MetricsMovementTests {
+@Suite(.serialized, .needsOwnProcess) struct MetricsMovementTests {
     /// Requests by the gateway's paths. Each moves something that the others do not.
     private static let workload = [
         ("kv/put", #"{"key":"YQ==","value":"YQ=="}"#),

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Alert rules and dashboards read metrics that exist: our own in `deploy`, and those of etcd's monitoring mixin.
-@Suite(.serialized) struct MonitoringTests {
+@Suite(.serialized, .needsOwnProcess) struct MonitoringTests {
     /// What the alert rules and the dashboard of etcd 3.7's mixin read.
     private static let mixin: Set = [
         "etcd_disk_backend_commit_duration_seconds", "etcd_disk_wal_fsync_duration_seconds",

@@ -4,7 +4,7 @@ import Testing
 
 /// `/metrics` of a member of three beside that of etcd's: every family about the server and its peers is there, of the
 /// same type, with the same labels and buckets.
-@Suite(.serialized) struct PeerMetricsTests {
+@Suite(.serialized, .needsOwnProcess) struct PeerMetricsTests {
     /// Families that 3.5 has and Martlet has not.
     private static let exceptions = [
         // There is no Go in it, and what a Go version would decide (its known faults) does not apply.

@@ -8,7 +8,7 @@ import TestSupport
 import Testing
 
 /// `--enable-distributed-tracing`: what a collector gets.
-@Suite(.serialized) struct TracingTests {
+@Suite(.serialized, .needsOwnProcess) struct TracingTests {
     /// How often a text, as a field of a message, stands in messages.
     private func count(_ text: String, in bytes: [UInt8]) -> Int {
         let field = [UInt8(text.utf8.count)] + Array(text.utf8)

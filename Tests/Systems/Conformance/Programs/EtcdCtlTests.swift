@@ -4,7 +4,7 @@ import Testing
 
 /// A script of etcdctl calls against etcd 3.5.1, then against Martlet with the same name, ports and token: exit codes
 /// and every line must agree, member and cluster IDs included, since those are computed from names that are the same.
-@Suite(.serialized) struct EtcdCtlTests {
+@Suite(.serialized, .needsOwnProcess) struct EtcdCtlTests {
     @Test(arguments: ["3.5", "3.4"]) func scriptAgrees(version: String) async throws {
         let purpose = "script of etcdctl \(version)"
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose),

@@ -4,7 +4,7 @@ import Testing
 
 /// Commands of etcdctl that run until they are interrupted: what they print and do at a Martlet is what they do at an
 /// etcd 3.5.1.
-@Suite(.serialized) struct LongCommandTests {
+@Suite(.serialized, .needsOwnProcess) struct LongCommandTests {
     /// A command that runs beside the test.
     private struct Command {
         let child: ChildProcess

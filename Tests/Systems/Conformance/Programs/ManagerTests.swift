@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 /// Replays what programs that manage etcd do: docs/operating/migrate.md lists them.
-@Suite(.serialized) struct ManagerTests {
+@Suite(.serialized, .needsOwnProcess) struct ManagerTests {
     /// etcd-manager first replaces the cluster by an empty one. It then copies the backup's keys from a lone member
     /// whose URLs are all `unixs`, and which gets its settings by variables.
     @Test func kOpsRestores() async throws {

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Patroni keeps PostgreSQL available with its state in Martlet. It is configured as docs/using/patroni.md says.
-@Suite struct PatroniTests {
+@Suite(.needsOwnProcess) struct PatroniTests {
     private static let isSoak = ProcessInfo.processInfo.environment["MARTLET_SOAK"] != nil
 
     /// The primary is killed; in the long form the same happens again together with the leader of three members.

@@ -4,7 +4,7 @@ import Testing
 
 /// Programs that use these Python packages see the same at a Martlet as at an etcd 3.5.1: watches, transactions,
 /// leases, groups, users, and locks that wait for each other. `etcd3` and `aetcd` speak gRPC, the others JSON.
-@Suite(.serialized) struct PythonClientTests {
+@Suite(.serialized, .needsOwnProcess) struct PythonClientTests {
     @Test(arguments: [
         ("etcd3", "lock True True True"), ("aetcd", "lock True True True"), ("etcd3gw", "end"), ("tooz", "end"),
         ("etcd3-py", "end"),

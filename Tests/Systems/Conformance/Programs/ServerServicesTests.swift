@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// What a server says of itself: the hash of its backend, its health, its services.
-@Suite(.serialized) struct ServerServicesTests {
+@Suite(.serialized, .needsOwnProcess) struct ServerServicesTests {
     private func hash(_ server: TestServer) async throws -> Etcdserverpb_HashResponse {
         let client = try await UnaryClient.connect(to: server)
         let answer = try await client.call("/etcdserverpb.Maintenance/Hash", [])

@@ -4,7 +4,7 @@ import TestSupport
 import Testing
 
 /// `etcdctl snapshot save` from Martlet while it is written to; etcd's own tools check what came out.
-@Suite(.serialized) struct SnapshotSaveTests {
+@Suite(.serialized, .needsOwnProcess) struct SnapshotSaveTests {
     @Test(arguments: ["3.5", "3.4"]) func etcdRestoresASavedSnapshot(version: String) async throws {
         let purpose = "snapshot save with etcdctl \(version)"
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose),

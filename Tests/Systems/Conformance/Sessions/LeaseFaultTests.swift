@@ -9,7 +9,7 @@ import Testing
 /// was last promised, those without renewals end, and a leader that wakes up revokes nothing.
 ///
 /// Only the long form judges how soon they end. `LeaseTests` of the member does so on a simulated clock.
-@Suite(.serialized) struct LeaseFaultTests {
+@Suite(.serialized, .needsOwnProcess) struct LeaseFaultTests {
     enum Trouble: String, CaseIterable { case stopped, killed }
 
     private static let seconds: Int64 = 2

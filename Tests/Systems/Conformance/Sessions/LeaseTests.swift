@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Leases in clusters of Martlet and etcd: whoever leads keeps their time, whoever is asked renews them.
-@Suite(.serialized) struct LeaseTests {
+@Suite(.serialized, .needsOwnProcess) struct LeaseTests {
     /// A stall of a second causes no election. A longer timeout would prolong the leases of each new leader.
     private static let arguments = ["--election-timeout", "2000"]
 

@@ -7,7 +7,7 @@ import Testing
 
 /// The Lock and Election services at a Martlet and at an etcd 3.5.1: the same calls in the same order give the same
 /// answers.
-@Suite(.serialized) struct LockServiceTests {
+@Suite(.serialized, .needsOwnProcess) struct LockServiceTests {
     @Test func agreesWithEtcd() async throws {
         let purpose = "lock and election services"
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose) else { return }

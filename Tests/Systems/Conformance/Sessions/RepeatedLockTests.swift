@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Calls of `Lock` and `Campaign` at running members that are repeated, or that outlast their tokens.
-@Suite(.serialized) struct RepeatedLockTests {
+@Suite(.serialized, .needsOwnProcess) struct RepeatedLockTests {
     private static let kinds = ["Lock", "Campaign"]
 
     private func enter(_ kind: String, _ lease: Int64, _ client: AuthClient, token: String? = nil) -> Task<

@@ -5,7 +5,7 @@ import Testing
 
 /// Differential test of random sessions: watches, leases, locks, elections, transactions and compactions get the same
 /// responses and events from Martlet and from etcd. `MARTLET_SEED=N` runs a single session.
-@Suite(.serialized) struct SessionTests {
+@Suite(.serialized, .needsOwnProcess) struct SessionTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let isSoak = environment["MARTLET_SOAK"] != nil
     private static let length = isSoak ? 3_000 : 250

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What etcdctl prints of watches, leases and locks, at a Martlet and at an etcd 3.5.1: it must be the same.
-@Suite(.serialized) struct WatchClientTests {
+@Suite(.serialized, .needsOwnProcess) struct WatchClientTests {
     @Test(arguments: ["3.5", "3.4"]) func sessionAgrees(version: String) async throws {
         let purpose = "watches and leases by etcdctl \(version)"
         guard let martlet = Programs.martlet(for: purpose), let etcd = Programs.etcd35(for: purpose),

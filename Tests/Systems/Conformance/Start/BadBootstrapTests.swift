@@ -4,7 +4,7 @@ import Testing
 
 /// Flags that found no cluster: Martlet and etcd 3.5.1 end with the same code, for the same reason, in the same words
 /// where there is no cause for others.
-@Suite(.serialized) struct BadBootstrapTests {
+@Suite(.serialized, .needsOwnProcess) struct BadBootstrapTests {
     /// Addresses on this machine that nobody listens at.
     struct Addresses: Sendable {
         var peer = "http://127.0.0.1:\(LoopbackPorts.next())"

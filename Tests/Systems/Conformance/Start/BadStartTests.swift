@@ -6,7 +6,7 @@ import TestSupport
 import Testing
 
 /// Starts that must fail, with a line that says why, an exit code and no trap, and without harm to the data.
-@Suite(.serialized) struct BadStartTests {
+@Suite(.serialized, .needsOwnProcess) struct BadStartTests {
     /// Starts a server that must not become ready, and tells how it ended.
     private func failedStart(
         _ program: ServerProgram, _ options: TestServer.Options

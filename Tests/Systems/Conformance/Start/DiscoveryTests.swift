@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// Members that find each other by a token with a discovery service: a released etcd, or Martlet.
-@Suite(.serialized) struct DiscoveryTests {
+@Suite(.serialized, .needsOwnProcess) struct DiscoveryTests {
     enum Service: String, Sendable, CaseIterable {
         case etcd
         case martlet

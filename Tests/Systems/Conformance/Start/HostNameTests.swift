@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Names that Go finds and glibc alone does not. The tool runs with an /etc/hosts and an /etc/resolv.conf of its own.
-@Suite(.serialized) struct HostNameTests {
+@Suite(.serialized, .needsOwnProcess) struct HostNameTests {
     /// Expects that `martletctl put` succeeds at the endpoint.
     private func expectPut(
         _ martlet: ServerProgram, _ arguments: [String], hosts: String = "", search: String = "",

@@ -5,7 +5,7 @@ import TestSupport
 import Testing
 
 /// `--initial-root-password-file`.
-@Suite(.serialized) struct InitialRootTests {
+@Suite(.serialized, .needsOwnProcess) struct InitialRootTests {
     private func with(_ body: (ServerProgram, _ directory: String, _ flags: [String]) async throws -> Void) async throws
     {
         guard let martlet = Programs.martlet(for: "a first password") else { return }

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What a unit or an operator does to the server's process.
-@Suite struct ProcessSettingsTests {
+@Suite(.needsOwnProcess) struct ProcessSettingsTests {
     private func withServer(under wrapper: [String], _ body: (TestServer) async throws -> Void) async throws {
         guard let program = Programs.martlet(for: "settings of the process") else { return }
         let directory = try PackageFiles.temporaryDirectory("process")

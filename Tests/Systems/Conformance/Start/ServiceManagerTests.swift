@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// What systemd hears of a service of `Type=notify`, as Debian's unit for etcd is.
-@Suite struct ServiceManagerTests {
+@Suite(.needsOwnProcess) struct ServiceManagerTests {
     @Test func hearsThatTheServerIsReadyAndThatItStops() async throws {
         guard let program = Programs.martlet(for: "notices for systemd") else { return }
         let directory = try PackageFiles.temporaryDirectory("notify")

@@ -5,7 +5,7 @@ import Testing
 
 /// Members that find each other by SRV records. Each runs with an /etc/resolv.conf of its own, which names a DNS server
 /// in this process.
-@Suite(.serialized) struct ServiceRecordTests {
+@Suite(.serialized, .needsOwnProcess) struct ServiceRecordTests {
     private static let domain = "martlet.test"
 
     /// Runs `body` with a DNS server, and a command that runs a program so that it asks that server.

@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// Directories, addresses and values as operators have them.
-@Suite(.serialized) struct SetupTests {
+@Suite(.serialized, .needsOwnProcess) struct SetupTests {
     @Test(arguments: [false, true]) func aFollowerThatHasLostEntriesEndsWithTheRemedy(isWiped: Bool) async throws {
         guard let martlet = Programs.martlet(for: "a lost log") else { return }
         try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in

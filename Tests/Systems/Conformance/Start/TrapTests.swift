@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// A process that traps.
-@Suite struct TrapTests {
+@Suite(.needsOwnProcess) struct TrapTests {
     @Test("It says where at once, and shows nothing of its memory") func backtrace() async throws {
         guard let program = Programs.martlet(for: "traps") else { return }
         let directory = try PackageFiles.temporaryDirectory("trap")

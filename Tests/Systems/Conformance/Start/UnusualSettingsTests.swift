@@ -3,7 +3,7 @@ import TestSupport
 import Testing
 
 /// A member serves with settings that make little sense, if an etcd does: templates of installers produce them.
-@Suite(.serialized) struct UnusualSettingsTests {
+@Suite(.serialized, .needsOwnProcess) struct UnusualSettingsTests {
     private func expectService(_ arguments: [String], like etcd: ServerProgram?) async throws {
         for case let program? in [Programs.martlet(for: "unusual settings"), etcd] {
             try await ClusterUnderTest.with([program], arguments: arguments) { cluster in

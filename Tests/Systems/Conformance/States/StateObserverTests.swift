@@ -6,7 +6,7 @@ import Testing
 
 /// One member of three is in a state of docs/reference/member-states.md. Every observer must see a healthy cluster,
 /// unless it does not with etcd 3.7 either.
-@Suite(.serialized) struct StateObserverTests {
+@Suite(.serialized, .needsOwnProcess) struct StateObserverTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let states: [WalkedState] =
         environment["MARTLET_SOAK"] == nil ? [.returning, .quarantined] : WalkedState.allCases

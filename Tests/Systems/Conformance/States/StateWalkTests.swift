@@ -4,7 +4,7 @@ import Testing
 
 /// The proxy, the gateway, the backup and the Swift client begin at a member that then enters a state of
 /// docs/reference/member-states.md. All four must go on, with it or with another member.
-@Suite(.serialized) struct StateWalkTests {
+@Suite(.serialized, .needsOwnProcess) struct StateWalkTests {
     private static let environment: [String: String] = ProcessInfo.processInfo.environment
     /// The runs mostly wait.
     private static let width: Int = 3

@@ -1,9 +1,10 @@
 import NIOCore
 import NIOPosix
+import TestSupport
 import Testing
 
 /// Whether the tests' own requests tell a server that hangs from one that closes the connection.
-@Suite(.serialized) struct RawHTTPTests {
+@Suite(.serialized, .needsOwnProcess) struct RawHTTPTests {
     private static func withServer(
         _ answer: String, closes: Bool, _ body: (Int) async throws -> Void
     ) async throws {

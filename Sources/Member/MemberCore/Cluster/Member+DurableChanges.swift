@@ -3,9 +3,9 @@ internal import MartletApply
 internal import MartletMembership
 internal import RaftCore
 
-// A committed membership change waits before it is applied, and therefore before it is answered.
+// A committed membership change is applied and answered only when no restart can leave the cluster stuck behind it.
 //
-// A member that restarts without the commit index must learn it from a quorum of the membership before the change.
+// A member that restarts without the commit index has the old membership, and must learn the index from a quorum of it.
 // After one of two members has been removed, that quorum no longer exists. Two rules keep the remaining member from
 // getting stuck:
 //

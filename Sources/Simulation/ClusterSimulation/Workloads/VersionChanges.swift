@@ -4,7 +4,8 @@ internal import MartletMemberCore
 internal import SwiftProtobuf
 
 /// A workload that downgrades the cluster's version to 3.5, one minor version at a time, and upgrades it to 3.7 again.
-/// At each turn it restarts the members one by one, with or without `--raise-cluster-version`.
+/// Whenever it changes direction it restarts the members one by one: with `--raise-cluster-version` before an upgrade,
+/// and without it before a downgrade.
 package final class VersionChanges: Workload {
     package let group: ClientGroup
     private let machines: any MachineHost

@@ -116,12 +116,18 @@ package struct MemberHTTP: Sendable {
     }
 
     /// Reports the expiry of the server's certificate as soon as TLS has it, even if the handshake then fails.
+    /// The event that ends the handshake does not always get past `HandshakeGuard`, so it looks at every occasion.
     private final class ExpiryReader: ChannelInboundHandler {
         typealias InboundIn = NIOAny
 
         private let expiry: EventLoopPromise<Int>
 
         init(_ expiry: EventLoopPromise<Int>) { self.expiry = expiry }
+
+        func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+            noteCertificate(context)
+            context.fireChannelRead(data)
+        }
 
         func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
             noteCertificate(context)

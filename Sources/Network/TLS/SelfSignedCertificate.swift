@@ -66,18 +66,22 @@ package enum SelfSignedCertificate {
     }
 
     private static func extensions(for hosts: [String]) throws -> X509.Certificate.Extensions {
-        let names: [X509.GeneralName] = hosts.map { host in
+        // A certificate can hold only ASCII names, but the path of a Unix socket may have any character.
+        let names: [X509.GeneralName] = hosts.filter { $0.allSatisfy(\.isASCII) }.map { host in
             guard let address = packed(host) else { return .dnsName(host) }
             return .ipAddress(ASN1OctetString(contentBytes: address[...]))
         }
         // Leave out the key usage extension: unless it allowed signing certificates, the self-signature would not be
         // trusted. The extended key usage allows both servers and clients, because members are clients of each other.
         let usages: [X509.ExtendedKeyUsage.Usage] = [.serverAuth, .clientAuth]
-        return try X509.Certificate.Extensions([
+        var extensions = try X509.Certificate.Extensions([
             X509.Certificate.Extension(X509.ExtendedKeyUsage(usages), critical: false),
             X509.Certificate.Extension(X509.BasicConstraints.notCertificateAuthority, critical: true),
-            X509.Certificate.Extension(X509.SubjectAlternativeNames(names), critical: false),
         ])
+        if !names.isEmpty {
+            try extensions.append(X509.Certificate.Extension(X509.SubjectAlternativeNames(names), critical: false))
+        }
+        return extensions
     }
 
     /// Returns the bytes of an IP address, or nil if `host` is a name.

@@ -276,6 +276,14 @@ import Testing
         #expect(bytes.range(of: validity) != nil)
     }
 
+    @Test(arguments: [["/run/é.sock"], ["/run/é.sock", "m.example"]])
+    func ownCertificateLeavesOutNamesThatItCannotHold(hosts: [String]) throws {
+        let made = try SelfSignedCertificate.make(hosts: hosts, years: 1, now: 0, entropy: LinuxEntropy())
+        let base64: String = made.certificate.split(separator: "\n").dropFirst().dropLast().joined()
+        let bytes: Data = try #require(Data(base64Encoded: base64))
+        #expect(hosts.filter { bytes.range(of: Data($0.utf8)) != nil } == Array(hosts.dropFirst()))
+    }
+
     @Test func badFilesAreNamed() async throws {
         try await TLSFiles.with("errors of files") { files in
             let other = try await files.authority.issue("other", commonName: "other")

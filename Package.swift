@@ -78,7 +78,8 @@ var targets: [Target] = [
     layer("PlatformSim", at: "Sources/Simulation/PlatformSim", ["Base", "Platform", "MartletPlatformLinux"]),
     layer("MartletEtcdProto", at: "Sources/Protocol/EtcdProto", ["Base", protobuf], settings: generated),
     layer("MartletProtoJSON", at: "Sources/Protocol/ProtoJSON", ["Base", "MartletEtcdProto", protobuf]),
-    layer("MartletUsage", at: "Sources/Protocol/Usage", ["Base"]),
+    layer("MartletTenancy", at: "Sources/Protocol/Tenancy", ["Base"]),
+    layer("MartletUsage", at: "Sources/Protocol/Usage", ["Base", "MartletTenancy"]),
     layer("MartletPrometheus", at: "Sources/Protocol/Prometheus", ["Base"]),
     layer("RaftCore", at: "Sources/Raft/RaftCore", ["Base"]),
     layer("MartletRaftProto", at: "Sources/Protocol/RaftProto", ["Base", "RaftCore", "MartletEtcdProto"]),
@@ -91,7 +92,9 @@ var targets: [Target] = [
     .systemLibrary(name: "CMartletPrefetch", path: "Sources/Support/CPrefetch"),
     layer("MartletBolt", at: "Sources/Storage/Bolt", ["Base", "Platform", "CMartletPrefetch"]),
     layer("MartletBackend", at: "Sources/Storage/Backend", ["Base", "Platform", "MartletBolt", "MartletEtcdProto"]),
-    layer("MartletMVCC", at: "Sources/Storage/MVCC", ["Base", "MartletBackend", "MartletEtcdProto", heap]),
+    layer(
+        "MartletMVCC", at: "Sources/Storage/MVCC",
+        ["Base", "MartletBackend", "MartletEtcdProto", "MartletTenancy", heap]),
     layer("MartletLeasing", at: "Sources/Member/Leasing", ["Base", "Platform", "MartletMVCC", heap]),
     layer("MartletIntegrity", at: "Sources/Member/Integrity", ["Base", "Platform", "MartletBackend", "MartletMVCC"]),
     layer(
@@ -112,7 +115,7 @@ var targets: [Target] = [
             "MartletAdmission", "Base", "Platform", "RaftCore", "MartletBackend", "MartletMVCC", "MartletWatch",
             "MartletLeasing",
             "MartletIntegrity", "MartletAuth", "MartletMembership",
-            "MartletApply", "MartletEtcdProto", protobuf, heap,
+            "MartletApply", "MartletEtcdProto", "MartletTenancy", "MartletUsage", protobuf, heap,
         ]),
     layer(
         "MartletMemberRuntime", at: "Sources/Member/MemberRuntime",
@@ -164,6 +167,7 @@ var targets: [Target] = [
             "MartletHTTP2", "MartletEtcdProto", "MartletProtoJSON", crypto, cryptoExtras, asn1, protobuf, nioCore,
             nioPosix, nioHTTP1,
             nioWebSocket, logging, tracing, "MartletUsage", "MartletPlatformLinux", "MartletGzip", "MartletPrometheus",
+            "MartletTenancy",
         ]),
     layer(
         "MartletOTLP", at: "Sources/Network/OTLP",

@@ -1,5 +1,6 @@
 internal import Base
 public import MartletBackend
+package import MartletTenancy
 
 /// The key-value store of a member: the index of all keys in memory, their rows in the backend, the leases that keys
 /// are attached to, and the compaction of history. One thread owns it; it reads no clock and starts no tasks.
@@ -39,6 +40,8 @@ public final class KeyValueStore {
     /// The record of which prefixes use the store's space, or nil if the store's owner does not need one. See
     /// ``scanRows(limit:isFetched:)``.
     package var ledger: SpaceLedger?
+    /// The tenants that the store's keys define at `currentRevision`.
+    package internal(set) var tenants: TenantTable = TenantTable()
     public internal(set) var counters = StoreCounters()
     /// Reusable memory for rows that are decoded.
     var scratch: [UInt8] = []

@@ -2,6 +2,7 @@ public import Base
 public import MartletAdmission
 public import MartletBackend
 public import MartletIntegrity
+package import MartletUsage
 
 /// A member's metrics and status at one moment: the source of `/metrics`, `/version`, `/health` and of `Status`.
 ///
@@ -103,6 +104,8 @@ public struct MemberStatistics: Sendable {
     /// The quota in force, in bytes; 0 when there is none.
     public var quota: Int64 = 0
     package var reserve: ReserveStatistics = ReserveStatistics()
+    /// What each tenant uses. The figures about watches are zero, because the event loops count them.
+    package var tenants: TenantReport = TenantReport()
     /// The number of open readers of the backend file at its last commit.
     public var openReadTransactions = 0
     public var puts: UInt64 = 0

@@ -331,7 +331,7 @@ var targets: [Target] = [
             "MartletWatch", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletMemberRuntime",
             "MartletEtcdProto", "Checkers", "Simulation",
-            "MartletBolt", protobuf, yams,
+            "MartletBolt", "MartletTenancy", protobuf, yams,
         ], resources: [.embedInCode("Scenarios.yaml")]),
     .executableTarget(
         name: "martlet-sim", dependencies: ["Checkers", "ClusterSimulation", "Simulation", arguments, subprocess],
@@ -390,8 +390,7 @@ var targets: [Target] = [
         "MVCCTests", in: "Storage",
         [
             "Base", "Platform", "PlatformSim", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletEtcdProto",
-            "StoreTestSupport",
-            "TestSupport", protobuf,
+            "MartletTenancy", "StoreTestSupport", "TestSupport", protobuf,
         ]),
     tests(
         "WatchTests", in: "Member",
@@ -424,7 +423,8 @@ var targets: [Target] = [
             "MartletMVCC", "MartletWatch",
             "MartletIntegrity", "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore",
             "MartletMemberRuntime", "MartletEtcdProto", "MartletBolt",
-            "Checkers", "Simulation", "ClusterSimulation", "TestSupport", logging, protobuf,
+            "MartletTenancy", "MartletUsage", "Checkers", "Simulation", "ClusterSimulation", "TestSupport", logging,
+            protobuf,
         ]),
     tests(
         "PeerTransportTests", in: "Network",
@@ -522,7 +522,8 @@ var targets: [Target] = [
     tests("Tidy", in: "Project", ["TestSupport"]),
 ]
 
-// Only `.ci/fuzz` builds this. The libraries and the simulated disk stay plain: their coverage would distract libFuzzer.
+// Only `.ci/fuzz` builds this. The libraries and the simulated disk stay plain: their coverage would distract
+// libFuzzer.
 if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
     let sanitizers: [String] = ["-sanitize=address,fuzzer"]
     let readers: [String] = [

@@ -10,7 +10,7 @@ package struct IndexProbe {
     package mutating func put(_ keys: [[UInt8]], from revision: Int64) {
         for i in keys.indices {
             let key = keys[i]
-            index.put(key.span.bytes, at: Revision(main: revision + Int64(i)), hasLease: false)
+            index.put(key.span.bytes, at: Revision(main: revision + Int64(i)), bytes: key.count, hasLease: false)
         }
     }
 

@@ -7,6 +7,8 @@ extension KeyIndex {
     struct Tally: Sendable {
         /// The number of keys whose newest revision is not a tombstone.
         var live: Int = 0
+        /// The size of those keys and their current values.
+        var bytes: Int = 0
         /// A main revision after which no key below this node was created or deleted. Updates of a key do not raise it.
         var changed: Int64 = 0
         /// The number of keys of which a compaction may remove something: an older revision, or their tombstone.
@@ -18,6 +20,7 @@ extension KeyIndex {
 
         init(_ record: KeyRecord) {
             live = record.isTombstone ? 0 : 1
+            bytes = record.bytes
             changed = record.created > 0 ? record.created : record.modifiedMain
             withHistory = record.history != 0 || record.isTombstone ? 1 : 0
             if !record.isTombstone { created = CreationBounds(oldest: record.created, newest: record.created) }
@@ -25,6 +28,7 @@ extension KeyIndex {
 
         mutating func add(_ other: Tally) {
             live += other.live
+            bytes += other.bytes
             withHistory += other.withHistory
             changed = max(changed, other.changed)
             created.add(other.created)

@@ -3,19 +3,22 @@ internal import MartletBackend
 
 extension KeyIndex {
     /// Records a put of `key` at `revision`, which must be after all revisions of the key.
+    /// - Parameter bytes: the size of the key and its value.
     /// - Returns: the key's previous record, if it had one, and its new record.
     @discardableResult
-    mutating func put(_ key: RawSpan, at revision: Revision, hasLease: Bool) -> (old: KeyRecord?, new: KeyRecord) {
+    mutating func put(_ key: RawSpan, at revision: Revision, bytes: Int, hasLease: Bool) -> (
+        old: KeyRecord?, new: KeyRecord
+    ) {
         let (position, found) = seek(key)
         guard found else {
-            let record = KeyRecord(revision, created: revision.main, version: 1, hasLease: hasLease)
+            let record = KeyRecord(revision, created: revision.main, version: 1, bytes: bytes, hasLease: hasLease)
             insert(key, record, at: position)
             return (nil, record)
         }
         let old = leaves[position.leaf].records[position.slot]
         assert(old.isTombstone || old.created <= old.modifiedMain, "a generation ends before \(old.created)")
         let record = KeyRecord(
-            revision, created: old.isTombstone ? revision.main : old.created, version: old.version + 1,
+            revision, created: old.isTombstone ? revision.main : old.created, version: old.version + 1, bytes: bytes,
             hasLease: hasLease, history: retire(old, before: revision))
         replace(old, with: record, at: position)
         return (old, record)
@@ -32,11 +35,12 @@ extension KeyIndex {
         leaves[position.leaf].records[position.slot] = record
         var change: Tally = Tally(record)
         change.live -= Tally(old).live
+        change.bytes -= old.bytes
         change.withHistory -= Tally(old).withHistory
-        // Most changes update a key that already has older revisions. The key counts kept in the tree's nodes then stay
-        // the same.
+        // Many changes update a key that already has older revisions, and keep its size. The tallies of the tree's
+        // nodes then stay the same.
         guard
-            change.live != 0 || change.withHistory != 0 || record.created != old.created
+            change.live != 0 || change.bytes != 0 || change.withHistory != 0 || record.created != old.created
                 || change.changed > leaves[position.leaf].tally.changed
         else { return }
         leaves[position.leaf].tally.add(change)
@@ -51,14 +55,17 @@ extension KeyIndex {
 
     /// Adds a row of the file when the store is opened. Rows must come in revision order.
     /// - Returns: false if the row's revision is not after the previous one of the same key.
-    mutating func restore(_ key: RawSpan, _ row: RowKey, created: Int64, version: Int64, hasLease: Bool) -> Bool {
+    mutating func restore(_ key: RawSpan, _ row: RowKey, created: Int64, version: Int64, bytes: Int, hasLease: Bool)
+        -> Bool
+    {
         let (position, found) = seek(key)
         guard found else {
             insert(
                 key,
                 row.isTombstone
                     ? .tombstone(row.revision, history: 0)
-                    : KeyRecord(row.revision, created: created, version: max(version, 1), hasLease: hasLease),
+                    : KeyRecord(
+                        row.revision, created: created, version: max(version, 1), bytes: bytes, hasLease: hasLease),
                 at: position)
             return true
         }
@@ -68,7 +75,9 @@ extension KeyIndex {
         let record: KeyRecord =
             row.isTombstone
             ? .tombstone(row.revision, history: slot)
-            : KeyRecord(row.revision, created: created, version: max(version, 1), hasLease: hasLease, history: slot)
+            : KeyRecord(
+                row.revision, created: created, version: max(version, 1), bytes: bytes, hasLease: hasLease,
+                history: slot)
         replace(old, with: record, at: position)
         return true
     }

@@ -136,7 +136,7 @@ extension KeyValueStore {
         do throws(BackendError) {
             try backend.forEachRow(from: row.revision, through: row.revision.main) {
                 (found, value) throws(BackendError) -> Bool in
-                if found == row { charge = try Self.charge(row, value) }
+                if found == row { charge = try self.charge(row, value) }
                 return false
             }
         } catch {

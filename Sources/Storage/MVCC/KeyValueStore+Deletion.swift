@@ -101,7 +101,7 @@ extension KeyValueStore {
         }
         for position in positions {
             if index.leaves[position.leaf].records[position.slot].hasLease {
-                leases.detach(Array(index.leaves[position.leaf].keys.key(at: position.slot)))
+                setLease(of: Array(index.leaves[position.leaf].keys.key(at: position.slot)), to: .none)
             }
             deleteRow(at: position)
         }
@@ -114,7 +114,9 @@ extension KeyValueStore {
     /// Writes a tombstone for the key at `position`. The caller has already detached the key from its lease.
     func deleteRow(at position: KeyIndex.Position) {
         let revision = nextRevision
-        backend.putTombstone(revision, key: index.leaves[position.leaf].keys.key(at: position.slot))
+        let key: ArraySlice<UInt8> = index.leaves[position.leaf].keys.key(at: position.slot)
+        backend.putTombstone(revision, key: key)
+        noteChange(of: key)
         index.tombstone(at: position, revision)
         assert(backend.lastPendingRow == revision, "tombstone \(revision) is not the last row")
         changes += 1
@@ -147,7 +149,7 @@ extension KeyValueStore {
         while let key = leases.attached.first(of: id) {
             guard exchange(&isFirst, with: false) || !budget.endsWrites else { return false }
             budget.delete(key.count)
-            leases.detach(key)
+            setLease(of: key, to: .none)
             let (position, isFound) = index.seek(key.span.bytes)
             guard isFound, !index.leaves[position.leaf].records[position.slot].isTombstone else { continue }
             deleteRow(at: position)

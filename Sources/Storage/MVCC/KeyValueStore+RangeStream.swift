@@ -60,6 +60,12 @@ public final class RangeCursor: Sendable {
         return (command, walk)
     }
 
+    /// The start key of the range that the response continues with. It is empty if no range follows.
+    package var key: ArraySlice<UInt8> {
+        for case .range(let command, _, _) in response.parts[position.part...] { return request[command.key] }
+        return []
+    }
+
     /// The oldest main revision that the response reads.
     var revision: Int64 { pin?.revision ?? position.walk?.revision.main ?? header.revision }
 

@@ -117,7 +117,10 @@ package struct RestoredRows: Sendable {
         guard (0..<RowKey.mainLimit).contains(keyValue.version) else { throw .outOfRange(field: 4) }
         guard keyValue.createRevision <= row.revision.main else { throw .outOfRange(field: 2) }
         let hasLease = keyValue.lease != 0
-        guard index.restore(key, row, created: keyValue.createRevision, version: keyValue.version, hasLease: hasLease)
+        let size: Int = key.byteCount + keyValue.value.count
+        guard
+            index.restore(
+                key, row, created: keyValue.createRevision, version: keyValue.version, bytes: size, hasLease: hasLease)
         else { throw .outOfRange(field: 1) }
         hasLeases = hasLeases || hasLease
         if hasLeases { leases.restore(key.array, of: LeaseID(keyValue.lease)) }

@@ -1,6 +1,7 @@
 internal import Base
 internal import MartletBackend
 internal import MartletEtcdProto
+internal import MartletTenancy
 
 /// Prefetches from the backend's file the rows that the next call of `scanRows` reads to count space usage by key
 /// prefix. It can run on another thread, so that the store does not wait for the disk.
@@ -74,8 +75,9 @@ extension KeyValueStore {
     /// Computes the space usage by key prefix of a store that has just been opened. It uses the `sizes` that were
     /// recorded while the file was opened, and reads no row.
     package func scanRows(_ sizes: RowSizes) {
-        // `sizes` is empty if the rows were not indexed while the file was opened, but only afterwards.
-        guard !sizes.rows.isEmpty, var ledger = self.ledger.take() else { return }
+        // `sizes` is empty if the rows were not indexed while the file was opened, but only afterwards. Nor does it
+        // know the tenants' prefixes, whose definitions are among the rows.
+        guard !sizes.rows.isEmpty, tenants.isEmpty, var ledger = self.ledger.take() else { return }
         precondition(ledger.start == nil && backend.firstBufferedRow == nil, "the sizes are those of other rows")
         ledger.start = currentRevision
         for row in sizes.rows {
@@ -109,7 +111,7 @@ extension KeyValueStore {
                     return false
                 }
                 left -= isStored(row.revision) ? 1 + value.count >> 10 : 1
-                let (prefix, bytes): ([UInt8], Int) = try Self.charge(row, value)
+                let (prefix, bytes): ([UInt8], Int) = try charge(row, value)
                 let main: Int64 = row.revision.main
                 // A row at or below the compaction revision is dated to the creation of its key. It only replaced
                 // earlier rows, and rewriting a key must not count as recent growth.
@@ -138,17 +140,11 @@ extension KeyValueStore {
 
     package var leaseCount: Int { leases.records.count }
 
-    /// The length of a key's present value; nil if the key does not exist.
-    package func valueLength(of key: RawSpan) throws(StoreError) -> Int? {
-        guard let record = index.record(of: key), !record.isTombstone else { return nil }
-        return try measure(record.modified) { row throws(WireError) in try StoredKeyValue(decoding: row).value.count }
-    }
-
     /// Returns the key prefix towards whose space usage a row counts, and the number of bytes that it adds.
-    static func charge(_ row: RowKey, _ value: Span<UInt8>) throws(BackendError) -> (prefix: [UInt8], bytes: Int) {
+    func charge(_ row: RowKey, _ value: Span<UInt8>) throws(BackendError) -> (prefix: [UInt8], bytes: Int) {
         do throws(WireError) {
             let key: Range<Int> = try StoredKeyValue.keyRange(in: value)
-            return (SpaceLedger.prefix(of: value.bytes.extracting(key)), value.count + rowOverhead)
+            return (ledgerPrefix(of: value.bytes.extracting(key)), value.count + Self.rowOverhead)
         } catch {
             throw .malformedRow(bucket: "key", key: row.encoded, reason: "\(error)")
         }

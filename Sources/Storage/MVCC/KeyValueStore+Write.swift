@@ -1,6 +1,7 @@
 public import Base
 internal import MartletBackend
 public import MartletEtcdProto
+internal import MartletTenancy
 
 // Each public function here is one write transaction. The `execute…` functions are the operations inside one.
 extension KeyValueStore {
@@ -81,12 +82,9 @@ extension KeyValueStore {
     private func put(
         _ key: ArraySlice<UInt8>, _ value: Range<Int>, of bytes: [UInt8], lease: Int64, at revision: Revision
     ) {
-        let (old, new) = index.put(key.span.bytes, at: revision, hasLease: lease != 0)
-        if lease != 0 {
-            leases.attach(Array(key), to: LeaseID(lease))
-        } else if old?.hasLease == true {
-            leases.detach(Array(key))
-        }
+        let size: Int = key.count + value.count
+        let (old, new) = index.put(key.span.bytes, at: revision, bytes: size, hasLease: lease != 0)
+        if lease != 0 || old?.hasLease == true { setLease(of: Array(key), to: LeaseID(lease)) }
         assert(new.created <= revision.main, "\(revision) is in a generation that begins at \(new.created)")
         let row = StoredKeyValue(
             createRevision: new.created, modRevision: revision.main, version: new.version, lease: lease)
@@ -97,7 +95,9 @@ extension KeyValueStore {
         assert(backend.lastPendingRow == revision, "row \(revision) is not the last one")
         changes += 1
         counters.puts += 1
-        counters.putBytes += key.count + value.count
+        counters.putBytes += size
+        noteChange(of: key)
+        if !tenants.isEmpty { countPut(of: key.span.bytes, bytes: size) }
     }
 }
 

@@ -42,6 +42,9 @@ public final class KeyValueStore {
     package var ledger: SpaceLedger?
     /// The tenants that the store's keys define at `currentRevision`.
     package internal(set) var tenants: TenantTable = TenantTable()
+    /// The number of times that ``tenants`` has changed since this store was opened.
+    package internal(set) var tenantChanges: Int = 0
+    var tenantRecords: TenantRecords = TenantRecords()
     public internal(set) var counters = StoreCounters()
     /// Reusable memory for rows that are decoded.
     var scratch: [UInt8] = []
@@ -59,6 +62,7 @@ public final class KeyValueStore {
         self.backend = backend
         try restore(rows)
         keysBeforeWrite = liveKeyCount
+        loadTenants()
     }
 
     /// Number of existing keys.
@@ -111,6 +115,7 @@ public final class KeyValueStore {
         if changes > 0 { currentRevision += 1 }
         changes = 0
         keysBeforeWrite = liveKeyCount
+        if tenantRecords.isOutdated { loadTenants() }
     }
 }
 

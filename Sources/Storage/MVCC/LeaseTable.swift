@@ -105,6 +105,8 @@ struct LeaseTable: Sendable {
         attached.insert(kept, of: id)
     }
 
+    func lease(of key: [UInt8]) -> LeaseID? { leaseOfKey[Self.shard(of: key)][key] }
+
     mutating func detach(_ key: [UInt8]) {
         if let id = leaseOfKey[Self.shard(of: key)].removeValue(forKey: key) { attached.remove(key, of: id) }
     }

@@ -13,21 +13,27 @@ public enum QuotaCost {
 
     /// Returns the bytes by which a transaction may grow the file: those of its more expensive branch. Deletes and
     /// ranges are free.
-    public static func txn(_ command: TxnCommand) -> Int {
+    public static func txn(_ command: TxnCommand) -> Int { txn(command, put) }
+
+    /// Returns the largest sum of `cost` over the puts of any path through a transaction's branches.
+    package static func txn(_ command: TxnCommand, _ cost: (PutCommand) -> Int) -> Int {
         // Go backwards, because a nested transaction comes after the one that contains it and its cost is needed first.
         var costs = [Int](repeating: 0, count: command.txns.count)
         for index in command.txns.indices.reversed() {
             let txn = command.txns[index]
             costs[index] = max(
-                branch(command.operations[txn.success], costs), branch(command.operations[txn.failure], costs))
+                branch(command.operations[txn.success], costs, cost),
+                branch(command.operations[txn.failure], costs, cost))
         }
         return costs[0]
     }
 
-    private static func branch(_ operations: ArraySlice<TxnCommand.Operation>, _ costs: [Int]) -> Int {
+    private static func branch(
+        _ operations: ArraySlice<TxnCommand.Operation>, _ costs: [Int], _ cost: (PutCommand) -> Int
+    ) -> Int {
         operations.reduce(0) { sum, operation in
             switch operation {
-            case .put(let command): sum + put(command)
+            case .put(let command): sum + cost(command)
             case .txn(let nested): sum + costs[nested]
             case .range, .deleteRange, .empty: sum
             }

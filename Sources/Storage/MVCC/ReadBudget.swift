@@ -29,6 +29,9 @@ public struct ReadBudget: Sendable {
 
     public var isSpent: Bool { left <= 0 || responseCapacity < 0 }
 
+    /// The units that remain. The number is negative if the last step has overdrawn the budget.
+    package var units: Int { left / ReadBudget.keysPerUnit }
+
     /// Whether `bytes` is too long for one part of a response that is sent in parts. A part may reach twice `partSize`,
     /// to allow for the row that crosses that size.
     static func overflows(_ bytes: Int, partSize: Int) -> Bool { bytes / 2 > partSize }

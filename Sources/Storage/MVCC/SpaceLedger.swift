@@ -1,5 +1,6 @@
 internal import Base
 internal import MartletEtcdProto
+package import MartletTenancy
 
 /// Counts how many bytes of the store's rows each key prefix uses, and how many bytes a compaction would free. The sums
 /// are derived by scanning the rows (``KeyValueStore/scanRows(limit:isFetched:)``), so all members arrive at the same
@@ -32,8 +33,8 @@ package struct SpaceLedger: Sendable {
     /// who invent prefixes cost no memory.
     package static let accountLimit: Int = 4096
 
-    private var accounts: [[UInt8]: Account] = [:]
-    private var others: Account = Account()
+    private(set) var accounts: [[UInt8]: Account] = [:]
+    private(set) var others: Account = Account()
     /// The bytes that compactions would free, in steps that ascend by revision. A compaction at a step's `revision`
     /// frees `bytes` more than a compaction at the step before.
     private var history: [(revision: Int64, bytes: Int)] = []
@@ -41,13 +42,15 @@ package struct SpaceLedger: Sendable {
     private var tombstones: (revision: Int64, bytes: Int) = (0, 0)
     /// The bytes that each key prefix has added, grouped by when they were added. The outer dictionary's key is the
     /// rows' revision minus `start`, rounded.
-    private var additions: [Int64: [[UInt8]?: Int]] = [:]
+    private(set) var additions: [Int64: [[UInt8]?: Int]] = [:]
     /// The store's revision when the scan of its rows began.
     var start: Int64?
     /// The counted rows, in order, whose predecessor (the key's `former` row) has not been measured yet. That size is
     /// added to `history`, because a compaction can free it.
     var unmeasured: ArraySlice<(revision: Int64, former: Revision?, tombstone: Int)> = []
     private let stepBytes: Int
+    /// The prefixes that get an account of their own however many others there are.
+    private let tenantPrefixes: Set<[UInt8]>
     /// The first row that is not counted yet.
     var next: Revision = .zero
     /// Whether the counting of rows has caught up with the newest row at least once. From then on it lags by at most
@@ -59,9 +62,13 @@ package struct SpaceLedger: Sendable {
     package var isMarked: Bool = false
 
     /// Creates the space accounting for a store whose rows have not been counted yet.
-    /// - Parameter stepBytes: the granularity, in bytes, with which ``compaction(freeing:through:)`` chooses a
-    ///   revision.
-    package init(stepBytes: Int) { self.stepBytes = stepBytes }
+    /// - Parameters:
+    ///   - stepBytes: the granularity, in bytes, with which ``compaction(freeing:through:)`` chooses a revision.
+    ///   - tenants: the store's tenants.
+    package init(stepBytes: Int, tenants: TenantTable = TenantTable()) {
+        self.stepBytes = stepBytes
+        tenantPrefixes = Set(tenants.tenants.map(\.prefix))
+    }
 
     // MARK: Prefixes
 
@@ -79,22 +86,8 @@ package struct SpaceLedger: Sendable {
         return key.extracting(0..<length).array
     }
 
-    package func account(of prefix: [UInt8]) -> Account { accounts[prefix] ?? others }
-
-    /// The key prefix that has grown most since all rows were first counted. If none has grown by a fiftieth of the
-    /// store, it is the largest prefix. A nil `prefix` stands for all prefixes that are not tracked separately.
-    /// O(prefixes).
-    package var fastestGrowingPrefix: (prefix: [UInt8]?, bytes: Int) {
-        func rank(_ account: Account) -> (Int, Int) {
-            let growth: Int = account.bytes - account.scanned
-            return (growth > bytes / 50 ? growth : 0, account.bytes)
-        }
-        let own = accounts.max {
-            rank($0.value) != rank($1.value)
-                ? rank($0.value) < rank($1.value) : $1.key.lexicographicallyPrecedes($0.key)
-        }
-        guard let own, rank(own.value) >= rank(others) else { return (nil, others.bytes) }
-        return (own.key, own.value.bytes)
+    package func account(of prefix: [UInt8]) -> Account {
+        accounts[prefix] ?? (tenantPrefixes.contains(prefix) ? Account() : others)
     }
 
     /// Sets each key prefix's baseline, so that its growth counts from the point where the store reached its quota.
@@ -185,7 +178,7 @@ package struct SpaceLedger: Sendable {
             guard accounts.values[place].bytes == 0 else { return }
             accounts.remove(at: place)
             for step in additions.values.indices { additions.values[step][prefix] = nil }
-        } else if others.bytes == 0, accounts.count < Self.accountLimit {
+        } else if others.bytes == 0 && accounts.count < Self.accountLimit || tenantPrefixes.contains(prefix) {
             // Start tracking this prefix separately only if `others`, the total of all untracked prefixes, is zero.
             // Otherwise some of this prefix's rows may already be counted there.
             accounts[prefix] = Account(bytes: change)

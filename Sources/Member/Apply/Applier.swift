@@ -23,7 +23,8 @@ public final class Applier {
     /// in it.
     public var tokenForm: SimpleTokens.Form = .ownIndex
     package var v2: V2Usage = V2Usage()
-    public let limits: ApplyLimits
+    /// The member raises the quota in these limits by its reserve, which may come and go with the tenants.
+    public var limits: ApplyLimits
     let hashPassword: PasswordHash?
     /// The number of applied requests for each kind and result, since the caller last emptied this list.
     public var finished: [AppliedRequests] = []

@@ -50,6 +50,8 @@ package final class Member {
     var contact = PeerContact()
     var space = SpaceAlarm()
     var reserve: QuotaReserve?
+    /// The keys of the ignored definitions of tenants that have been logged.
+    var ignoredDefinitions: Set<[UInt8]> = []
     var messages: PeerMessages
     var log: LogHealth
     var health: OwnHealth
@@ -68,13 +70,13 @@ package final class Member {
         integrity = IntegrityChecks(configuration, now: now)
         scrub = ScrubSchedule(configuration, now: now)
         compaction = Compaction(configuration, now: now)
-        reserve = QuotaReserve(configuration, now: now)
         commits = BackendCommits(configuration, now: now)
         messages = PeerMessages(configuration)
         log = LogHealth(file: restored.logFile, now: now)
         health = OwnHealth(configuration)
         ticks = TickSchedule(
             interval: configuration.heartbeatInterval, electionTicks: configuration.electionTicks, now: now)
+        adoptTenants(isNewStore: true)
         addInitialPeers()
         integrity.restoreQuarantine(context)
         if restored.wasDamaged {
@@ -220,7 +222,8 @@ package final class Member {
         context.limitProposalsOfFormerTerms()
         expireOwnProposals()
         expireRequests()
-        admission.writeBudget.expire(after: context.configuration.electionTimeout, at: context.now)
+        admission.expireWrites(context.configuration, at: context.now)
+        context.tenants.tick(at: context.now)
         reconfiguration.retry(context)
         // This member now leads, so it answers these lease requests itself. One read index confirms its leadership for
         // all of them.
@@ -311,12 +314,13 @@ package final class Member {
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
             || hasReleasableRequests || hasLateRequests || leases.hasWork
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
-            || !admission.awaitingBudget.isEmpty && isWriteBudgetOpen || reserve?.hasWork(context) == true
+            || admission.awaitingBudget.hasReadyParty && isWriteBudgetOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
         var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
         for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
             if let due, due < next { next = due }
         }
+        if let due = admission.awaitingBudget.due, due < next { next = due }
         return next
     }
 

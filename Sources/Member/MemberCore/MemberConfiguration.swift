@@ -92,8 +92,9 @@ public struct MemberConfiguration: Sendable {
 
     /// The backend's quota (`--quota-backend-bytes`), or nil for no limit.
     public var quotaBytes: Int64? = 2_147_483_648
-    /// Whether writers whose data do not grow may keep writing above the quota (`--quota-policy=reserve`).
-    package var hasReserve: Bool = false
+    /// Whether writers whose data do not grow may keep writing above the quota (`--quota-policy`). With nil they may
+    /// while tenants are defined.
+    package var hasReserve: Bool?
     /// The minimum extra space that `--quota-policy=reserve` allows above the quota. Each writer gets a share of it,
     /// and the shares must hold all writes that are in flight when the quota is reached. Tests lower it.
     package var smallestReserve: Int64 = 64 << 20
@@ -185,17 +186,14 @@ public struct MemberConfiguration: Sendable {
 
     public init() {}
 
-    /// The bytes that `--quota-policy=reserve` adds above the quota, or 0 under another policy.
-    package var reserveBytes: Int64 {
-        guard hasReserve, let quotaBytes else { return 0 }
+    /// Returns the bytes that the reserve adds above the quota, or 0 if there is none.
+    package func reserveBytes(hasTenants: Bool) -> Int64 {
+        guard hasReserve ?? hasTenants, let quotaBytes else { return 0 }
         return min(max(quotaBytes / 4, smallestReserve), .max - quotaBytes)
     }
 
     /// The maximum bytes of applied entries that stay in memory for a follower that is receiving a snapshot.
     var logBytesForSnapshots: Int { max(1 << 30, memoryBytes / 4) }
-
-    /// The bytes in use at which the NOSPACE alarm is raised; nil for no limit.
-    package var alarmBytes: Int64? { quotaBytes.map { $0 + reserveBytes } }
 
     /// Returns the error with which a member refuses to serve in a cluster that has v2 keys, as etcd 3.6 does.
     /// - Returns: nil if the v2 keys may be dropped.

@@ -37,6 +37,7 @@ final class MemberContext {
     var leaderLease: LeaderLease = LeaderLease()
     var proposals = Proposals()
     var pending: PendingRequests = PendingRequests()
+    var tenants: TenantAccounts
 
     var responses = ResponseBuffer()
     /// A buffer into which an entry's result is encoded before it is known whether a client waits for it.
@@ -61,6 +62,7 @@ final class MemberContext {
             now: now, unixMilliseconds: unixMilliseconds, requestTimeout: configuration.requestTimeout)
         ids = RequestIDGenerator(member: restored.localID, unixMilliseconds: unixMilliseconds)
         node = RaftNode(restored.node)
+        tenants = TenantAccounts(now: now)
         confState = restored.confState
         applier = restored.applier
         appliedIndex = node.applied
@@ -78,6 +80,10 @@ final class MemberContext {
     var now: Instant { time.now }
     var requestLimit: Instant { time.requestLimit }
     var hasLeader: Bool { node.leader != .none }
+    /// The bytes that writers may share above the quota, or 0 if there is no reserve.
+    var reserveBytes: Int64 { configuration.reserveBytes(hasTenants: !tenants.isEmpty) }
+    /// The bytes in use at which the NOSPACE alarm is raised, or nil for no limit.
+    var alarmBytes: Int64? { configuration.quotaBytes.map { $0 + reserveBytes } }
     /// Whether everything that former leaders have committed is applied.
     var hasAppliedOwnTerm: Bool { applier.backend.consistentTerm == node.term }
 

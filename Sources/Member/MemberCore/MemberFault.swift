@@ -68,6 +68,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case leaveBeforeOthersKnow
     /// A compaction removes only one batch after each pause, however much is written meanwhile.
     case compactWithoutPace
+    /// The member checks a tenant's limit against its applied size alone, without the writes that it has in flight.
+    case ignoreGrowthInFlight
 
     /// The matching fault for the `Applier`, which applies committed entries, or nil if this fault does not concern it.
     package var inApplier: ApplyFault? {

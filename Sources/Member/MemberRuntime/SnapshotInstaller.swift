@@ -181,7 +181,7 @@ extension MemberConfiguration {
     /// ``openApplier(_:rows:scansForQuota:_:cluster:)``.
     func rowReader(for path: String, on disk: any Disk) -> IndexedRows {
         // An error is ignored here, because the caller opens the same file and reports it.
-        guard reserveBytes > 0, let file = try? disk.open(path, .read) else { return IndexedRows() }
+        guard hasReserve == true, let file = try? disk.open(path, .read) else { return IndexedRows() }
         defer { try? file.close() }
         return IndexedRows(notesSizes: mayScan(fileBytes: (try? file.size()) ?? 0))
     }
@@ -192,7 +192,7 @@ extension MemberConfiguration {
         cluster: (BufferedBackend) throws -> RaftCluster
     ) throws -> Applier {
         let backend = try BufferedBackend(version, limits: BackendLimits(batchOperations: backendBatchLimit))
-        var limits = ApplyLimits(quotaBytes: alarmBytes ?? 0)
+        var limits = ApplyLimits(quotaBytes: quotaBytes ?? 0)
         limits.minimumLeaseTTL = minimumLeaseTTL
         limits.persistsLeaseCheckpoints = persistsLeaseCheckpoints
         // Clear-text passwords are hashed with etcd's default bcrypt cost, because entries do not record the cost that

@@ -248,7 +248,7 @@ extension ServerConfiguration {
         member.dropsV2Keys = !["not-yet", "write-only"].contains(v2Deprecation)
         member.downgradeCheckInterval = downgradeCheckTime > .zero ? downgradeCheckTime : nil
         member.writesLogDirectly = !bufferedWAL
-        member.hasReserve = quotaPolicy == "reserve"
+        member.hasReserve = quotaPolicy == "auto" ? nil : quotaPolicy == "reserve"
         member.clearsNoSpaceAlarm = !manualNoSpaceDisarm
         member.learnerLimit = Int(clamping: maxLearners)
         member.leaderPriority = Int16(clamping: leaderPriority)

@@ -57,10 +57,10 @@ extension Member {
     ) {
         switch state == .serving ? .serve : state.admission(of: request) {
         case .serve:
-            if !hasTurn, !admission.awaitingBudget.isEmpty || !isWriteBudgetOpen,
-                let cost = costOfWaiting(copy request, from: sink)
+            if !hasTurn, !admission.awaitingBudget.isEmpty || !isWriteBudgetOpen || !context.tenants.isEmpty,
+                let (party, cost) = queue(for: copy request, from: sink)
             {
-                return awaitTurn(request, cost, from: sink)
+                return awaitTurn(request, in: party, cost, from: sink)
             }
             accept(request, from: sink)
         case .refuse(let error): turnAway(request, error, from: sink)
@@ -90,28 +90,41 @@ extension Member {
         }
     }
 
-    /// Returns the cost in bytes of a key or lease write that must queue because too many writes are in flight. Returns
-    /// nil for any other request.
-    private func costOfWaiting(_ request: ClientRequest, from sink: SinkID) -> Int? {
-        let cost: Int
-        switch request.body {
-        case .put(let message), .deleteRange(let message), .txn(let message, .write), .leaseGrant(let message):
-            cost = WriteBudget.cost(of: message.count)
-        case .leaseRevoke: cost = WriteBudget.cost(of: 0)
-        default: return nil
-        }
-        // Even a small write waits behind the same client's earlier writes. It may revoke the lease of a lock that the
-        // client held when it sent them.
-        return admission.writeBudget.isSmall(cost) && !isApplyBehind
-            && !admission.awaitingBudget.contains(ClientKey(sink: sink, client: request.client)) ? nil : cost
+    /// Returns the party and the cost in bytes of a key or lease write that must wait for its turn. Returns nil for any
+    /// other request.
+    private func queue(for request: ClientRequest, from sink: SinkID) -> (party: Party, cost: Int)? {
+        guard let (kind, message) = request.body.budgetedWrite else { return nil }
+        let cost: Int = WriteBudget.cost(of: message.count)
+        let client = ClientKey(sink: sink, client: request.client)
+        let party: Party = context.tenants.isEmpty ? .outside : party(of: request, kind, message, from: client)
+        guard mustWait(cost, of: client, in: party) else { return nil }
+        if party == .outside || isPermitted(request) { return (party, cost) }
+        return mustWait(cost, of: client, in: .outside) ? (.outside, cost) : nil
     }
 
-    private func awaitTurn(_ request: consuming ClientRequest, _ cost: Int, from sink: SinkID) {
-        let deadline: Instant = min(request.deadline ?? context.requestLimit, context.requestLimit)
+    private func mustWait(_ cost: Int, of client: ClientKey, in party: Party) -> Bool {
+        if !context.tenants.isEmpty, !isOpen(party) || admission.awaitingBudget.count(of: party) > 0 { return true }
+        guard admission.awaitingBudget.hasReadyParty || !isWriteBudgetOpen else { return false }
+        // Even a small write waits behind the same client's earlier writes. It may revoke the lease of a lock that the
+        // client held when it sent them.
+        return !admission.writeBudget.isSmall(cost) || isApplyBehind
+            || admission.awaitingBudget.contains(client, in: party)
+    }
+
+    private func awaitTurn(_ request: consuming ClientRequest, in party: Party, _ cost: Int, from sink: SinkID) {
+        if admission.awaitingBudget.isFull(party, budget: context.configuration.clientMemoryBytes) {
+            context.tenants[party]?.refusedForRate += 1
+            return turnAway(request, context.refusal(.requestMemory), from: sink)
+        }
+        // Waiting for a rate is no sign of trouble, so only the client's deadline ends it.
+        if context.tenants[party]?.rateLimit == nil {
+            request.deadline = min(request.deadline ?? context.requestLimit, context.requestLimit)
+        }
         let address = request.address(at: sink)
-        let id = context.pending.insert(PendingRequest(address, .writeBudget(since: context.now), until: deadline))
-        request.deadline = deadline
-        admission.awaitingBudget.append(id, request, of: address.client, cost: cost)
+        let id = context.pending.insert(
+            PendingRequest(
+                address, .writeBudget(since: context.now), until: request.deadline ?? PendingRequest.noDeadline))
+        admission.awaitingBudget.append(id, request, of: address.client, in: party, cost: cost)
     }
 
     var isWriteBudgetOpen: Bool {
@@ -128,8 +141,15 @@ extension Member {
         if admission.awaitingBudget.isEmpty { return }
         let state: MemberState = state
         releaseHeld(in: state)
+        admission.awaitingBudget.wake(at: context.now)
         // A member that refuses clients empties the queue at once, however many writes are in flight.
-        while isWriteBudgetOpen || !state.servesClients, let (id, request) = admission.awaitingBudget.takeNext() {
+        if !state.servesClients { admission.awaitingBudget.wakeAll() }
+        while isWriteBudgetOpen || !state.servesClients, let party = admission.awaitingBudget.nextParty() {
+            guard isOpen(party) || !state.servesClients else {
+                admission.awaitingBudget.pause(until: context.tenants[party]?.rateLimit?.endOfDebt(at: context.now))
+                continue
+            }
+            let (id, request) = admission.awaitingBudget.takeNext()
             if case .writeBudget(let since)? = context.pending[id]?.stage { noteBudgetWait(since: since) }
             guard let write = context.resume(id) else { continue }
             admit(request, from: write.address.sink, in: state, hasTurn: true)
@@ -169,6 +189,18 @@ extension ClientRequest {
 }
 
 extension ClientRequest.Body {
+    /// The kind and the message of a write that takes turns with others, or nil for any other request.
+    fileprivate var budgetedWrite: (kind: ProposalKind, message: [UInt8])? {
+        switch self {
+        case .put(let message): (.put, message)
+        case .deleteRange(let message): (.deleteRange, message)
+        case .txn(let message, .write): (.txn, message)
+        case .leaseGrant(let message): (.leaseGrant, message)
+        case .leaseRevoke: (.leaseRevoke, [])
+        default: nil
+        }
+    }
+
     var isRenewal: Bool { if case .lease(let lease) = self { lease.kind == .keepAlive } else { false } }
 
     /// Whether the request is one message of a stream. Such a request has no deadline, and the member does not learn

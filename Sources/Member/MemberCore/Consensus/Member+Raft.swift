@@ -52,7 +52,7 @@ extension Member {
         context.leader.id = state.leader
         context.leader.term = term
         messages.leaderChanged()
-        admission.writeBudget.leaderChanged()
+        admission.leaderChanged(context.configuration, at: context.now)
         context.health.leaderChanged()
         leases.leadershipChanged(context)
         if state.leader != .none {

@@ -85,7 +85,12 @@ extension Member {
         context.refuse(request, error)
         switch request.stage {
         case .memberState: admission.awaitingState.remove(id)
-        case .writeBudget: admission.awaitingBudget.remove(id)
+        case .writeBudget:
+            let party: Party = admission.awaitingBudget.remove(id)
+            if request.deadline <= context.now + context.configuration.heartbeatInterval {
+                // The event loop usually notices the deadline first, and cancels the call.
+                context.tenants[party]?.refusedForRate += 1
+            }
         case .write(let proposal, _, _), .membershipChange(let proposal, _, _, _), .downgrade(let proposal, _),
             .leaseCheckpoint(let proposal, _):
             context.proposals.awaitingApply.removeClient(proposal)

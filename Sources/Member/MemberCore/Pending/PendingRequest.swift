@@ -10,7 +10,7 @@ package struct PendingRequest: Sendable {
         case memberState(hasClientDeadline: Bool)
         /// The request waits until the member has applied the entry that created its token.
         case token
-        /// The write waits until fewer writes are in flight; see ``WriteBudget``.
+        /// The write waits until fewer writes are in flight, or for its tenant's rate; see ``WritesAwaitingBudget``.
         case writeBudget(since: Instant)
 
         /// The request waits for a write to the member's own WAL, and then for a read index.

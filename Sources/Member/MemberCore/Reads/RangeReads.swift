@@ -29,6 +29,7 @@ struct RangeReads {
     private let sliceUnits: Int
     private var cold: ColdRows
     private var queue = ReadQueue()
+    private var turns: ReadTurns
     /// The memory limits for all unfinished responses and, in `keptBytes`, for one range; see `ClientLimits`.
     private let unfinishedBytes: Int
     private let keptBytes: Int
@@ -50,13 +51,21 @@ struct RangeReads {
         keptBytes = ClientLimits.Budget(bytes: configuration.clientMemoryBytes).keptRange
         plannedRows = configuration.plannedRangeRows
         nextSlice = now
+        turns = ReadTurns(sliceUnits: configuration.readSlice)
         cold = ColdRows(now: now)
     }
 
     /// The time at which long reads should continue, or nil while none can proceed.
-    var due: Instant? { queue.hasNext(holding: unfinishedBytes) ? nextSlice : nil }
+    var due: Instant? {
+        guard queue.hasNext(holding: unfinishedBytes) else { return nil }
+        let mayGoOn: Bool = queue.hasNext(holding: unfinishedBytes, skipping: turns.hasPlan)
+        return mayGoOn ? nextSlice : nextSlice + ReadTurns.pollInterval
+    }
 
-    mutating func beginIteration() { budget = ReadBudget(units: MemberLimits.readsPerIteration) }
+    mutating func beginIteration() {
+        budget = ReadBudget(units: MemberLimits.readsPerIteration)
+        turns.beginIteration()
+    }
 
     // MARK: Requests
 
@@ -74,7 +83,29 @@ struct RangeReads {
             pinnedRevisions.notePart(of: cursor.pin, for: address, at: context.now)
             replaced?.pins.notePart(of: cursor.pin, for: address, at: context.now)
         }
-        if budget.isSpent || replacedStore(for: body) == nil && cold.mustFetch(for: read.job, context) {
+        if !context.tenants.isEmpty { return answerInTurn(read, body, context) }
+        beginOrQueue(read, context)
+    }
+
+    /// Answers a read in a cluster with tenants, or queues it if its party has had its share for now.
+    private mutating func answerInTurn(_ read: Read, _ body: ClientRequest.Body, _ context: MemberContext) {
+        let kind: ReadOfParty = context.classify(read: body)
+        var read: Read = read
+        read.job.party = kind.party
+        if body.readsKeys { context.tenants[kind.party]?.countRead() }
+        context.tenants.noteRequest(of: kind.party, at: context.now)
+        guard context.tenants.hasNeighbours(kind.party, at: context.now) else { return beginOrQueue(read, context) }
+        if turns.hasSpentSlice(kind.party) || kind.isLarge && (turns.hasPlan(kind.party) || queue.contains(kind.party))
+        {
+            return append(read, context)
+        }
+        let before: Int = budget.units
+        beginOrQueue(read, context)
+        turns.spend(before - budget.units, of: kind.party)
+    }
+
+    private mutating func beginOrQueue(_ read: Read, _ context: MemberContext) {
+        if budget.isSpent || replacedStore(for: read.job.body) == nil && cold.mustFetch(for: read.job, context) {
             return append(read, context)
         }
         begin(read, context)
@@ -86,6 +117,7 @@ struct RangeReads {
         until deadline: Instant, _ context: MemberContext
     ) {
         let read = Read(address: address, caller: caller, deadline: deadline, job: ReadJob(body: .range(request)))
+        if !context.tenants.isEmpty { return answerInTurn(read, .range(request), context) }
         if budget.isSpent || cold.mustFetch(for: read.job, context) { return append(read, context) }
         beginRange(read, command, in: request, context)
     }
@@ -179,6 +211,7 @@ struct RangeReads {
         defer { budget.use(slice) }
         guard let plan = plan(plannedRows, &slice) else { return false }
         plans.insert(plan.pin, of: read.address.sink, at: context.now)
+        if context.tenants.hasNeighbours(read.job.party, at: context.now) { turns.began(plan, of: read.job.party) }
         if plan.beginning.isBeginning {
             pinnedRevisions.insert(plan.beginning.pin, of: read.address.sink, at: context.now)
         }
@@ -245,10 +278,11 @@ struct RangeReads {
     /// Queues the reads of a transaction whose writes have been applied.
     /// - Parameter isNested: Whether the member has wrapped the client's transaction in an outer one (``NestedTxn``).
     mutating func finish(
-        _ run: ReadRun, for address: RequestToken, until deadline: Instant, isNested: Bool, _ context: MemberContext
+        _ run: ReadRun, for address: RequestToken, of party: Party, until deadline: Instant, isNested: Bool,
+        _ context: MemberContext
     ) {
         assert(run.revision <= context.applier.store.currentRevision, "a read of revision \(run.revision) came early")
-        let job = ReadJob(run: run, isNested: isNested)
+        let job = ReadJob(run: run, isNested: isNested, party: party)
         append(Read(address: address, caller: nil, deadline: deadline, job: job), context)
     }
 
@@ -276,7 +310,7 @@ struct RangeReads {
         guard context.now >= nextSlice, !queue.isEmpty else { return }
         nextSlice = context.now + Self.pause
         budget = ReadBudget(units: sliceUnits)
-        while !budget.isSpent, let queued = queue.takeNext(holding: unfinishedBytes) {
+        while !budget.isSpent, let queued = queue.takeNext(holding: unfinishedBytes, skipping: turns.hasPlan) {
             // A read that begins or restarts will show a newer state than its rights were checked against.
             if let request = context.resume(queued.id, checksRights: queued.job.run == nil) {
                 var read = Read(
@@ -347,7 +381,10 @@ struct RangeReads {
     // MARK: End
 
     /// Drops the reads that have ended, and with them their partial responses.
-    mutating func keep(where isWaiting: (PendingID) -> Bool) { _ = queue.removeAll { !isWaiting($0.id) } }
+    mutating func keep(where isWaiting: (PendingID) -> Bool) {
+        _ = queue.removeAll { !isWaiting($0.id) }
+        turns.tidy()
+    }
 
     /// Logs a load of rows that hangs on the disk. The member calls this once a tick.
     mutating func reportStall(_ context: MemberContext) { cold.reportStall(context) }

@@ -251,6 +251,7 @@ extension Member {
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired is proposed")
         guard !isApplyQueueFull else { throw context.refusal(.diskBacklog) }
+        let write: TenantWrite? = try checkTenants(kind, message, request.identity)
         try space.check(kind, message, context)
         try reserve?.check(kind, message, from: address.client, context)
         try refuseIfOutcomeIsDamaged(kind, message)
@@ -263,6 +264,11 @@ extension Member {
         guard entry.count <= context.configuration.maxRequestBytes else { throw .requestTooLarge }
         context.proposals.queue(entry, id)
         admission.writeBudget.begin(id, bytes: entry.count, at: context.now)
+        if let write {
+            let cost: Int = WriteBudget.cost(of: entry.count)
+            admission.flights.begin(id, of: write.party, cost: cost, growth: write.growth, at: context.now)
+            context.tenants.noteRequest(of: write.party, at: context.now)
+        }
         context.awaitApply(
             PendingRequest(address, .write(proposal: id, since: context.now, isNested: isNested), until: deadline))
     }

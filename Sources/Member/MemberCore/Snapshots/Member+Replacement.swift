@@ -91,6 +91,7 @@ extension Member {
     private func storeReplaced(_ installed: InstalledSnapshot, _ former: RaftCluster) {
         releasePublications()
         accessOfWatches = nil
+        adoptTenants(isNewStore: true)
         for sink in watches.storeReplaced(by: context.applier.store) {
             context.responses.report(.ended(.leaderChanged), to: sink)
         }

@@ -3,11 +3,12 @@ internal import MartletApply
 internal import MartletBackend
 internal import MartletEtcdProto
 package import MartletMVCC
+internal import MartletTenancy
 internal import Platform
 
-/// Implements `--quota-policy=reserve`. Near the quota, the member counts the space that each key prefix uses, and the
-/// leader compacts early. Above the quota, the member refuses only the writers whose data keep growing
-/// (``ReserveShares``). None of this state is replicated.
+/// Implements the reserve of `--quota-policy`. Near the quota, the member counts the space that each tenant or key
+/// prefix uses, slows a tenant that fills the store with history, and the leader compacts early. Above the quota, the
+/// member refuses only the writers whose data keep growing (``ReserveShares``). None of this state is replicated.
 struct QuotaReserve {
     /// Below this percentage of the quota, the member stops counting the space per key prefix. It is well below the
     /// percentage at which counting starts. The next two constants are percentages of the quota too.
@@ -21,6 +22,14 @@ struct QuotaReserve {
     /// `KeyValueStore.scanRows(limit:isFetched:)`.
     private static let scanSlice: Int = 2000
     private static let logInterval: Duration = .seconds(60)
+    /// A slowed tenant may write so much a second that the space below the quota would last for this many seconds. It
+    /// may always write `slowestRate`, which keeps the leases and elections of a large Kubernetes cluster going.
+    private static let slowedSeconds: Int = 600
+    private static let slowestRate: Int = 256 << 10
+    /// A tenant counts as writing for this long after its last put.
+    private static let writingPeriod: Duration = .seconds(30)
+    /// The approximate bytes that a row takes besides its key and value.
+    private static let rowOverhead: Int = 64
 
     private let quota: Int
     private let size: Int
@@ -38,11 +47,11 @@ struct QuotaReserve {
     /// The progress of loading from disk the rows that are next counted towards their key prefixes.
     var rows: ReadJob.Rows = .unchecked
 
-    /// Returns nil unless the configuration has a quota and `--quota-policy=reserve`.
-    init?(_ configuration: MemberConfiguration, now: Instant) {
-        guard let quota = configuration.quotaBytes, configuration.reserveBytes > 0 else { return nil }
+    /// Returns nil unless the configuration has a quota and a reserve.
+    init?(_ configuration: MemberConfiguration, hasTenants: Bool, now: Instant) {
+        size = Int(configuration.reserveBytes(hasTenants: hasTenants))
+        guard let quota = configuration.quotaBytes, size > 0 else { return nil }
         self.quota = Int(quota)
-        size = Int(configuration.reserveBytes)
         shares = ReserveShares(size: size)
         nextSample = now
         nextCompaction = now
@@ -75,9 +84,9 @@ struct QuotaReserve {
             worst = shares.judge(.lease, held: held + cost, used: used)
         }
         for put in try context.decode({ () throws(WireError) in try kind.puts(in: message) }) {
-            let change: ReserveShares.Change = try Self.change(by: put, in: message, context)
+            let change: ReserveShares.Change = Self.change(by: put, in: message, store)
             if put.ignoresValue { cost += change.length }
-            let prefix: [UInt8] = SpaceLedger.prefix(of: message.span.bytes.extracting(put.key))
+            let prefix: [UInt8] = store.ledgerPrefix(of: message.span.bytes.extracting(put.key))
             // Until the space per key prefix has been counted, it is unknown which prefix is filling the store. A
             // client that creates a key must therefore retry.
             guard store.ledger?.isMarked == true || change.growth != nil else { throw .retryElsewhere }
@@ -95,16 +104,11 @@ struct QuotaReserve {
         throw .noSpace
     }
 
-    private static func change(
-        by put: PutCommand, in message: [UInt8], _ context: MemberContext
-    ) throws(EtcdError) -> ReserveShares.Change {
-        do throws(StoreError) {
-            let former: Int? = try context.applier.store.valueLength(of: message.span.bytes.extracting(put.key))
-            let length: Int = put.ignoresValue ? former ?? 0 : put.value.count
-            return ReserveShares.Change(length: length, growth: former.map { length - $0 })
-        } catch {
-            throw context.clientError(error)
-        }
+    private static func change(by put: PutCommand, in message: [UInt8], _ store: KeyValueStore) -> ReserveShares.Change
+    {
+        let former: Int? = store.size(of: message.span.bytes.extracting(put.key)).map { $0 - put.key.count }
+        let length: Int = put.ignoresValue ? former ?? 0 : put.value.count
+        return ReserveShares.Change(length: length, growth: former.map { length - $0 })
     }
 
     private mutating func enter(_ context: MemberContext) {
@@ -138,6 +142,9 @@ struct QuotaReserve {
 
     private mutating func noteRefusal(of prefix: [UInt8]?, _ context: MemberContext) {
         context.metrics.reserve.refusals += 1
+        if let tenant = prefix.flatMap({ context.applier.store.tenants.owner(of: $0) }) {
+            context.tenants[tenant.name]?.refusedForSpace += 1
+        }
         guard context.now >= nextRefusalLine else { return }
         nextRefusalLine = context.now + Self.logInterval
         context.log(
@@ -154,7 +161,7 @@ struct QuotaReserve {
         guard store.ledger == nil, store.bytesForQuota >= percent(Int(MemberLimits.scarceQuotaPercent)) else { return }
         // The rows of a damaged file cannot all be counted.
         guard store.backend.committedVersion.damage == nil else { return }
-        store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024)
+        store.ledger = SpaceLedger(stepBytes: min(quota, size) / 1024, tenants: store.tenants)
     }
 
     /// Runs a step of the scan that counts the space per key prefix. The member calls this in each iteration of its
@@ -222,13 +229,36 @@ struct QuotaReserve {
 
     // MARK: History
 
+    /// Returns the bytes a second to which a tenant is slowed, or nil if it is not. It is while the store is nearly
+    /// full and the tenant's history takes more than an eighth of the quota. An early compaction would instead cost all
+    /// tenants their history.
+    func slowedRate(of tenant: Tenant, in store: KeyValueStore) -> Int? {
+        guard store.ledger?.isComplete == true, store.bytesForQuota >= percent(Int(MemberLimits.scarceQuotaPercent)),
+            let stored = store.ledger?.account(of: tenant.prefix).bytes, stored > quota / 8
+        else { return nil }
+        let live: RangeSize = store.size(of: tenant)
+        guard stored - live.bytes - live.keys * Self.rowOverhead > quota / 8 else { return nil }
+        return max(Self.slowestRate, (quota - store.bytesForQuota) / Self.slowedSeconds)
+    }
+
+    /// Returns the bytes in use from which the leader compacts early. While a slowed tenant is writing, the compaction
+    /// waits for as long as no writer has to be refused, which gives the cluster's own retention time to free the
+    /// space.
+    private func compactionThreshold(_ context: MemberContext) -> Int {
+        let isSlowing: Bool = context.tenants.all.contains { account in
+            account.lastPut.map { context.now - $0 < Self.writingPeriod } == true
+                && slowedRate(of: account.tenant, in: context.applier.store) != nil
+        }
+        return isSlowing ? quota + size / 8 : percent(Self.compactionStart)
+    }
+
     /// Proposes a compaction of the oldest history, if the store is nearly full and that frees enough space.
     private mutating func compact(through newest: Int64, _ context: MemberContext) {
         let store: KeyValueStore = context.applier.store
         let used: Int = store.bytesForQuota
         // The store's size is meaningless until the last compaction has reached the file.
         guard context.node.isLeader, used >= percent(Self.compactionStart), context.now >= nextCompaction,
-            store.removedRevision == store.compactRevision,
+            store.removedRevision == store.compactRevision, used >= compactionThreshold(context),
             let found = store.ledger?.compaction(freeing: used - percent(Self.compactionGoal), through: newest)
         else { return }
         // A compaction reads all rows, so it must free enough to be worthwhile. Above the quota that threshold falls,
@@ -252,14 +282,14 @@ extension MemberConfiguration {
     /// Returns whether a backend file of this length may be so near the quota that ``scan(_:sizes:)`` has to count its
     /// space per key prefix.
     package func mayScan(fileBytes: Int64) -> Bool {
-        reserveBytes > 0 && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
+        hasReserve == true && quotaBytes.map { fileBytes >= $0 / 100 * Int64(MemberLimits.scarceQuotaPercent) } ?? false
     }
 
     /// Counts the space per key prefix in a nearly full store before the member starts. The member can then tell from
     /// its first write on which writers to refuse. This call blocks.
     /// - Parameter sizes: The sizes of the store's rows. Without them the rows are read again.
     package func scan(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
-        QuotaReserve(self, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
+        QuotaReserve(self, hasTenants: !store.tenants.isEmpty, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
         if let sizes { store.scanRows(sizes) }
         while store.hasRowsToScan { try store.scanRows(limit: MemberLimits.readsPerIteration) }
     }

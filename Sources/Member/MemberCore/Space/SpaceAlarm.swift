@@ -33,7 +33,7 @@ struct SpaceAlarm {
             let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
             if cost > 0 { throw .noSpace }
         }
-        guard let quota = context.configuration.alarmBytes else { return }
+        guard let quota = context.alarmBytes else { return }
         let size = Int64(context.applier.store.bytesForQuota)
         // Usually even an upper bound of the write's size fits into the quota, so the request need not be decoded.
         if size + bound < quota { return }
@@ -67,7 +67,7 @@ struct SpaceAlarm {
         guard context.configuration.clearsNoSpaceAlarm, !isChanging, context.leader.id != .none,
             context.applier.alarms.contains(.noSpace, of: context.localID)
         else { return }
-        if let quota = context.configuration.alarmBytes,
+        if let quota = context.alarmBytes,
             Int64(context.applier.backend.liveBytes) > quota / 100 * MemberLimits.clearedQuotaPercent
         {
             return

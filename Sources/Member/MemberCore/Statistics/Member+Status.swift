@@ -104,7 +104,8 @@ extension Member {
         metrics.databaseSize = Int64(backend.expectedSizes.size)
         metrics.databaseSizeInUse = Int64(backend.expectedSizes.inUse)
         metrics.quota = context.configuration.quotaBytes ?? 0
-        metrics.reserve.size = context.configuration.reserveBytes
+        metrics.reserve.size = context.reserveBytes
+        metrics.tenants = tenantReport()
         metrics.reserve.filling = ReserveStatistics.Prefix(filling: store.ledger)
         metrics.puts = UInt64(store.counters.puts)
         metrics.deletes = UInt64(store.counters.deletes)

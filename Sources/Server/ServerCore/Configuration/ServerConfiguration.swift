@@ -105,8 +105,8 @@ package struct ServerConfiguration: Sendable, Equatable {
     /// How often the leader checks whether a downgrade is complete. As in etcd, zero and negative values disable the
     /// check.
     package var downgradeCheckTime: Duration = .seconds(5)
-    /// The value of `--quota-policy`: `alarm` or `reserve`.
-    package var quotaPolicy: String = "alarm"
+    /// The value of `--quota-policy`: `auto`, `alarm` or `reserve`.
+    package var quotaPolicy: String = "auto"
     package var manualNoSpaceDisarm = false
     package var bufferedWAL: Bool = false
     /// The most learners that the cluster may have. Negative values count as 0.

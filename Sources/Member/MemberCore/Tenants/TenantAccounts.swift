@@ -1,0 +1,78 @@
+internal import MartletMVCC
+internal import MartletTenancy
+internal import Platform
+
+/// Those among whom a member shares its time: each tenant, and as one further party all keys outside their prefixes.
+/// A tenant's party has its name.
+typealias Party = String
+
+extension Party {
+    /// The party of the keys that belong to no tenant. In a cluster without tenants it is the only one.
+    static let outside: Party = ""
+}
+
+/// The accounts of all tenants at one member. The member calls `follow` when the store's table may have changed, and
+/// `tick` once a tick. See docs/internals/tenants.md.
+struct TenantAccounts {
+    /// A party counts as active for this long after its last request.
+    private static let activePeriod: Duration = .seconds(10)
+    private static let samplingInterval: Duration = .milliseconds(2500)
+
+    private var accounts: [Party: TenantAccount] = [:]
+    /// The store's `tenantChanges` at the last call of `follow`.
+    private(set) var changes: Int = 0
+    /// The party of the newest request, and the time of that request.
+    private var latest: (party: Party, at: Instant)?
+    /// The time of the newest request of any other party than the one in `latest`.
+    private var latestOfOthers: Instant?
+    private var sampledAt: (older: Instant, newer: Instant)
+    /// A cache of the party of each user's requests without a key, valid at one auth revision.
+    var partiesOfUsers: (revision: UInt64, parties: [[UInt8]: Party]) = (0, [:])
+
+    init(now: Instant) { sampledAt = (now, now) }
+
+    var isEmpty: Bool { accounts.isEmpty }
+    /// All accounts, in no particular order.
+    var all: some Sequence<TenantAccount> { accounts.values }
+
+    subscript(party: Party) -> TenantAccount? {
+        get { accounts[party] }
+        _modify { yield &accounts[party] }
+    }
+
+    /// Opens, changes and closes accounts according to a store's table. Takes O(tenants).
+    /// - Parameter isNew: Whether the store has replaced another, so that nothing is known about the tenants' sizes.
+    mutating func follow(_ store: KeyValueStore, isNew: Bool, at now: Instant) {
+        accounts = accounts.filter { store.tenants[$0.key] != nil }
+        for tenant in store.tenants.tenants where isNew || accounts[tenant.name]?.tenant != tenant {
+            if accounts[tenant.name] == nil {
+                accounts[tenant.name] = TenantAccount(tenant, in: store, at: now)
+            } else {
+                accounts[tenant.name]?.define(tenant, in: store, at: now)
+            }
+        }
+        changes = store.tenantChanges
+        partiesOfUsers = (0, [:])
+    }
+
+    /// Records that the member serves a request of `party`.
+    mutating func noteRequest(of party: Party, at now: Instant) {
+        if let latest, latest.party != party { latestOfOthers = latest.at }
+        latest = (party, now)
+    }
+
+    /// Returns whether another party is active at this member. Only then is a party held to its share.
+    func hasNeighbours(_ party: Party, at now: Instant) -> Bool {
+        guard !isEmpty, let last = latest?.party == party ? latestOfOthers : latest?.at else { return false }
+        return now - last < Self.activePeriod
+    }
+
+    mutating func tick(at now: Instant) {
+        guard now - sampledAt.newer >= Self.samplingInterval else { return }
+        sampledAt = (sampledAt.newer, now)
+        for position in accounts.values.indices { accounts.values[position].sample() }
+    }
+
+    /// The time over which the reported rates are averaged.
+    func samplingPeriod(at now: Instant) -> Duration { now - sampledAt.older }
+}

@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood
+    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -38,6 +38,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
             "One client fills a store that has a reserve, and stops nobody else; the number has no meaning."
         case .flood:
             "Writes and grants never pause: history and expired leases stay bounded; the number has no meaning."
+        case .tenants:
+            "Tenants with random limits add keys: each stays within its size and its rate, and is refused alone."
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
@@ -256,6 +258,7 @@ package struct Scenario: Codable, Sendable {
             case .delays: return SharedDelays(group(), world)
             case .runaway: return Runaway(group(.milliseconds(60)), world)
             case .flood: return Flood(group(.milliseconds(25)), world)
+            case .tenants: return Tenants(group(.milliseconds(150)), world, clients: clients)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             case .pairs: return Pairs(group(.milliseconds(200)), world)

@@ -63,6 +63,13 @@
   faults: {kill: 7, restart: 7, powerLoss: 12, isolate: 9, slowDisk: 9}
   faultLength: [0.02, 2]
 
+- name: tenants
+  about: Tenants write against their limits and others come and go, while members end, come back and are separated.
+  seconds: 15
+  workloads: {tenants: 4, registers: 2, bank: 2, watches: 3, locks: 2, compactions: 1}
+  faults: {kill: 9, restart: 9, powerLoss: 12, isolate: 9, slowDisk: 5, slowNetwork: 5}
+  faultLength: [0.02, 2]
+
 - name: flood
   about: Clients cause background work without a pause, and none of it falls behind.
   workloads: {flood: 1, registers: 2, watches: 1}

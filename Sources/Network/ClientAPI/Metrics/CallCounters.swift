@@ -39,6 +39,8 @@ package struct CallCounters: Sendable {
     package var refusals: [RefusalCause: UInt64] = [:]
     /// The current watch gauges, which ``CallService/metrics`` fills in.
     package var watches = Watches()
+    /// The load of each tenant's watches, by the tenant's name. A tenant that has had no watch is missing.
+    package var tenantWatches: [String: TenantWatchLoad] = [:]
     /// The number of calls by the client's API version, in the order in which the versions were first seen.
     package private(set) var versions: [(version: String, unary: UInt64, streams: UInt64)] = [("unknown", 0, 0)]
 
@@ -131,10 +133,26 @@ package struct CallCounters: Sendable {
         watches.watchers += other.watches.watchers
         watches.unsynced += other.watches.unsynced
         watches.eventsSent += other.watches.eventsSent
+        tenantWatches.merge(other.tenantWatches) {
+            TenantWatchLoad(watches: $0.watches + $1.watches, eventBytes: $0.eventBytes + $1.eventBytes)
+        }
         for (text, unary, streams) in other.versions {
             let index = version(text)
             versions[index].unary += unary
             versions[index].streams += streams
         }
+    }
+}
+
+/// The watches whose ranges lie within one tenant's prefix, and the events that they have been sent.
+package struct TenantWatchLoad: Sendable, Equatable {
+    /// The number of watches that exist now.
+    package var watches: Int
+    /// The bytes of the responses with events, since the server started or the tenant was defined.
+    package var eventBytes: Int
+
+    package init(watches: Int = 0, eventBytes: Int = 0) {
+        self.watches = watches
+        self.eventBytes = eventBytes
     }
 }

@@ -102,7 +102,9 @@ var targets: [Target] = [
     layer(
         "MartletAuth", at: "Sources/Member/Auth",
         ["Base", "Platform", "MartletBackend", "MartletMVCC", "MartletEtcdProto"]),
-    layer("MartletWatch", at: "Sources/Member/Watch", ["Base", "MartletMVCC", "MartletAuth", "MartletEtcdProto"]),
+    layer(
+        "MartletWatch", at: "Sources/Member/Watch",
+        ["Base", "MartletMVCC", "MartletAuth", "MartletEtcdProto", "MartletTenancy"]),
     layer(
         "MartletApply", at: "Sources/Member/Apply",
         [
@@ -396,7 +398,7 @@ var targets: [Target] = [
         "WatchTests", in: "Member",
         [
             "Base", "MartletMVCC", "MartletWatch", "MartletEtcdProto", "StoreTestSupport", "Checkers", "TestSupport",
-            protobuf,
+            "MartletTenancy", protobuf,
         ]),
     tests("OTLPTests", in: "Network", ["MartletOTLP"]),
     tests("LeasingTests", in: "Member", ["Base", "Platform", "MartletMVCC", "MartletLeasing"]),
@@ -460,7 +462,7 @@ var targets: [Target] = [
         [
             "MartletAdmission", "Base", "Platform", "MartletPlatformLinux", "MartletBackend", "MartletMVCC",
             "MartletWatch",
-            "MartletIntegrity", "MartletAuth", "MartletMemberCore", "MartletPrometheus",
+            "MartletIntegrity", "MartletAuth", "MartletMemberCore", "MartletPrometheus", "MartletTenancy",
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",
             "HTTPTestSupport", "TestSupport", crypto, cryptoExtras, protobuf, nioCore, nioPosix, nioEmbedded, nioHTTP1,

@@ -1,6 +1,7 @@
 public import MartletAuth
 public import MartletEtcdProto
 public import MartletMVCC
+package import MartletTenancy
 
 /// A request to the member from a ``WatchHub``, which serves the watches of one event loop.
 public enum FeedRequest: Sendable, Equatable {
@@ -62,6 +63,8 @@ public enum FeedMessage: Sendable {
     /// Users or roles have changed, or authentication was switched on or off. All key changes that were sent before
     /// this message happened before that.
     indirect case accessChanged(AuthStore)
+    /// The tenants have changed, or the event loop has just subscribed and may not know them.
+    indirect case tenantsChanged(WatchTenants)
     /// The leader has been lost for so long that streams which require one must end.
     case leaderLost
     /// The member serves no watches from now on: all streams must end with this error.
@@ -83,11 +86,16 @@ public struct EventFeed: Sendable {
     /// The most separate key ranges that `withPrevious` may hold. With more ranges, the events of all keys include
     /// their previous values.
     private static let previousRangeLimit: Int = 256
+    /// While there are tenants, each step of reading older changes is divided into this many, because the requests of
+    /// all tenants wait for it.
+    private static let slicesWithTenants: Int = 8
 
     private struct Read {
         var sink: Int
         var batch: EventBatch
         let bytes: Int
+        /// The number of rows that one step reads.
+        let slice: Int
         var slicesLeft: Int
     }
 
@@ -105,6 +113,10 @@ public struct EventFeed: Sendable {
     private var ticksWithoutLeader = 0
     /// The numbers of the event loops that have had watch streams which require a leader.
     private var sinksRequiringLeader: Set<Int> = []
+    /// The tenants that were last announced, or nil if there have never been any.
+    private var tenants: TenantTable?
+    /// The numbers of the subscribed event loops that have yet to learn `tenants`.
+    private var uninformed: [Int] = []
 
     public init() {}
 
@@ -127,7 +139,10 @@ public struct EventFeed: Sendable {
                 published = store.currentRevision
                 withPrevious = KeyRangeSet()
             }
-            if !subscribers.contains(sink) { subscribers.append(sink) }
+            if !subscribers.contains(sink) {
+                subscribers.append(sink)
+                if tenants != nil, !uninformed.contains(sink) { uninformed.append(sink) }
+            }
             if hasPrevious {
                 withPrevious.insert(range ?? KeyRange(key: [], rangeEnd: [0]), limit: Self.previousRangeLimit)
             }
@@ -136,7 +151,11 @@ public struct EventFeed: Sendable {
             return .answer(answer, to: id, header)
         case .changes(let read):
             let batch: EventBatch = EventBatch(from: read.first, withPrevious: read.withPrevious, keys: read.keys)
-            reads.append(Read(sink: sink, batch: batch, bytes: read.bytes, slicesLeft: read.slices))
+            let parts: Int = store.tenants.isEmpty ? 1 : Self.slicesWithTenants
+            reads.append(
+                Read(
+                    sink: sink, batch: batch, bytes: read.bytes, slice: KeyValueStore.eventSlice / parts,
+                    slicesLeft: read.slices * parts))
             return nil
         case .leave:
             subscribers.removeAll { $0 == sink }
@@ -144,6 +163,18 @@ public struct EventFeed: Sendable {
             if subscribers.isEmpty { next = nil }
             return nil
         }
+    }
+
+    /// Returns the message that announces the current tenants, and the subscribed event loops that need it. Call this
+    /// after each request and each change of the store. It takes O(1) while `current` is the same value as before.
+    package mutating func announce(_ current: TenantTable) -> (sinks: [Int], message: FeedMessage)? {
+        if tenants == nil, current.isEmpty { return nil }
+        if tenants?.tenants != current.tenants { uninformed = subscribers }
+        // Keep even an equal table, because arrays that share their storage compare in O(1).
+        tenants = current
+        if uninformed.isEmpty { return nil }
+        defer { uninformed = [] }
+        return (uninformed, .tenantsChanged(WatchTenants(current)))
     }
 
     public mutating func reportLeaderLoss(to sink: Int) { sinksRequiringLeader.insert(sink) }
@@ -206,7 +237,7 @@ public struct EventFeed: Sendable {
         guard !reads.isEmpty else { return nil }
         var read = reads.removeFirst()
         do throws(StoreError) {
-            let isWhole = try store.readEvents(into: &read.batch, byteLimit: read.bytes)
+            let isWhole = try store.readEvents(into: &read.batch, limit: read.slice, byteLimit: read.bytes)
             read.slicesLeft -= 1
             let isEnough =
                 read.batch.last >= store.currentRevision || read.batch.bytes.count >= read.bytes

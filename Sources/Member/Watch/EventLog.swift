@@ -53,16 +53,19 @@ struct EventLog {
 
     /// Appends the events that match `subject` to `encoder`, until it holds `limit` bytes. Starts at revision `cursor`,
     /// which is in `runs[position]`, and advances `cursor` past those events.
+    /// - Parameter workLimit: if set, the call also ends after the run in which it has examined this many events. It
+    ///   then does not sort the newest run, whose order the next change would discard.
     /// - Returns: the approximate number of events examined.
     mutating func encode(
-        _ subject: WatchSubject, at position: Int, from cursor: inout Int64, limit: Int,
+        _ subject: WatchSubject, at position: Int, from cursor: inout Int64, limit: Int, workLimit: Int?,
         into encoder: inout EventEncoder
     ) -> Int {
         var work: Int = 1
         for run in position..<runs.count {
             if subject.lacksPrevious(in: runs[run].firstBatch) { break }
-            work += runs[run].encode(subject, from: &cursor, limit: limit, into: &encoder)
-            if encoder.byteCount >= limit { break }
+            let mayOrder: Bool = workLimit == nil || run < runs.count - 1
+            work += runs[run].encode(subject, from: &cursor, limit: limit, mayOrder: mayOrder, into: &encoder)
+            if encoder.byteCount >= limit || work >= workLimit ?? .max { break }
         }
         return work
     }

@@ -44,13 +44,15 @@ struct EventRun: Sendable {
     /// Appends the events that match `subject` to the encoder, starting at revision `cursor`, and advances `cursor`
     /// past them. Stops after the revision that brings the encoder to `limit` bytes, or after that revision's batch if
     /// few of the events match.
+    /// - Parameter mayOrder: whether this call counts towards sorting the events by key.
     /// - Returns: the approximate number of events examined.
     mutating func encode(
-        _ subject: WatchSubject, from cursor: inout Int64, limit: Int, into encoder: inout EventEncoder
+        _ subject: WatchSubject, from cursor: inout Int64, limit: Int, mayOrder: Bool = true,
+        into encoder: inout EventEncoder
     ) -> Int {
         var work: Int = 0
-        scans += 1
-        if scans == Self.scansBeforeOrdering {
+        if mayOrder { scans += 1 }
+        if mayOrder, scans == Self.scansBeforeOrdering {
             order()
             work += Self.scansBeforeOrdering * eventCount
         }
@@ -86,7 +88,9 @@ struct EventRun: Sendable {
     ) -> Int {
         let range: KeyRange = subject.range
         var work: Int = 1
-        for batch in batches where batch.last >= cursor {
+        // The search begins at the end, because most watches are only slightly behind.
+        let start: Int = batches.indices.last { batches[$0].last < cursor }.map { $0 + 1 } ?? 0
+        for batch in batches[start...] where batch.last >= cursor {
             for (position, event) in batch.events.enumerated()
             where event.revision >= cursor && subject.admits(event) && range.contains(batch.key(of: event)) {
                 if encoder.byteCount >= limit, event.revision > cursor {

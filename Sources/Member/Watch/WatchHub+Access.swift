@@ -23,7 +23,9 @@ extension WatchHub {
     mutating func checkAccess(by auth: AuthStore) {
         var auth: AuthStore = auth
         for number in streams.indices {
-            guard let reader = streams[number]?.reader, streams[number]?.isRevoked == false else { continue }
+            guard let reader = streams[number]?.reader, streams[number]?.isRevoked == false,
+                streams[number]?.isClosed == false
+            else { continue }
             if !auth.stillPermitsReads(reader, of: ranges(of: number)) {
                 revoke(number)
             } else if !auth.isEnabled {

@@ -1,6 +1,17 @@
 internal import Base
 internal import MartletMVCC
 
+/// The next events of a watch that is behind. They also serve any watch with the same subject and cursor.
+struct CatchUp: Sendable {
+    let subject: WatchSubject
+    /// The cursor of the watch before it receives the events.
+    let start: Int64
+    /// The cursor of the watch after it has received the events.
+    var end: Int64
+    var events: EventEncoder
+    var isFromLog: Bool = false
+}
+
 // Delivers changes to the watches.
 extension WatchHub {
     /// Identical watches each get a copy of a large response. This limits the total size of those copies, as a multiple
@@ -25,6 +36,7 @@ extension WatchHub {
             receive(answer, to: request)
         case .permitted(let reader, let request): permit(reader, for: request)
         case .accessChanged(let auth): checkAccess(by: auth)
+        case .tenantsChanged(let changed): adopt(changed)
         case .leaderLost, .ended: break
         case .published(let batch, let header):
             self.header = header
@@ -58,6 +70,7 @@ extension WatchHub {
     /// Delivers the events of `batch` to the up-to-date watches in a group of identical watches. The events are encoded
     /// once for the whole group.
     private mutating func deliver(_ batch: EventBatch, to group: Int, from cursor: Int64, _ reserve: Reserve) {
+        if mustPostpone(group) { return postpone(batch, for: group, from: cursor) }
         let subject = groups[group].subject
         if subject.lacksPrevious(in: batch) {
             // These watches need previous values, but the member sent `batch` before it learned that. They must read
@@ -68,8 +81,15 @@ extension WatchHub {
         var encoder = EventEncoder(subject, limits)
         for position in groups[group].matches { encoder.append(at: position, of: batch) }
         groups[group].matches.removeAll(keepingCapacity: true)
+        let before: Int = effort
+        broadcast(encoder, to: group, from: cursor, reserve)
+        if hasTenants { charge(effort - before, to: groups[group].party) }
+    }
+
+    /// Sends a group's events, from revision `cursor` to the end of the log, to all watches in its `synced` list.
+    mutating func broadcast(_ encoder: consuming EventEncoder, to group: Int, from cursor: Int64, _ reserve: Reserve) {
         var header = header
-        header.revision = batch.last
+        header.revision = log.last
         let count = encoder.count
         let bytes = encoder.byteCount
         if bytes > limits.responseBytes,
@@ -102,6 +122,7 @@ extension WatchHub {
     private mutating func send(_ response: EventResponse, to number: Int, _ watcher: Watcher, _ reserve: Reserve)
         -> Bool
     {
+        if hasTenants, streams[watcher.stream]?.hasOutput == false { effort += WatchWork.write }
         switch response {
         case .short(let bytes):
             guard reserveMemory(bytes.count, watcher.stream, reserve) else { return false }
@@ -112,6 +133,7 @@ extension WatchHub {
                 WatchResponse.appendID(watcher.id, to: &out)
             }
             if isFirst ?? false { streamsWithOutput.append(watcher.stream) }
+            count(bytes: bytes.count, sentTo: watcher)
         case .long(var long):
             let batches = long.batches
             let users = groups[watcher.group].users
@@ -127,6 +149,7 @@ extension WatchHub {
             held.hold(batches, for: watcher.stream)
             streams[watcher.stream]?.begin(long)
             appendNextPart(of: watcher.stream)
+            count(bytes: long.byteCount, sentTo: watcher)
         }
         watchers[number]?.hasSent = true
         return true
@@ -146,7 +169,13 @@ extension WatchHub {
     /// Marks all up-to-date watches as behind, because the changes from revision `cursor` on were not all received. The
     /// watches then read the missing changes from the store.
     mutating func unsyncAll(from cursor: Int64) {
-        for group in groups.indices where !groups[group].synced.isEmpty { unsync(groups[group].synced, from: cursor) }
+        for group in groups.indices where !groups[group].synced.isEmpty {
+            if groups[group].isPostponed {
+                takeBacklogEvents(of: group)
+            } else {
+                unsync(groups[group].synced, from: cursor)
+            }
+        }
         wakeFuture()
     }
 
@@ -159,39 +188,91 @@ extension WatchHub {
 
     // MARK: Catching up
 
-    /// Delivers older changes to the watches that are behind, one watch after the other.
-    /// - Parameter limit: approximate number of events to examine.
-    public mutating func work(limit: Int = 10_000, reserve: Reserve = { _, _ in true }) {
+    /// Delivers older changes to the watches that are behind, one watch after the other, and serves the tenants whose
+    /// work waits for a turn.
+    /// - Parameter limit: approximate number of events to examine. While there are tenants, `WatchLimits.stepWork`
+    ///   lowers it.
+    /// - Returns: the streams whose held requests were handled, so that they may take further ones.
+    @discardableResult
+    public mutating func work(limit: Int = 10_000, reserve: Reserve = { _, _ in true }) -> [Int] {
+        let limit: Int = hasTenants ? min(limit, limits.stepWork) : limit
         var left = limit
         while left > 0, let number = lagging.popFirst() {
-            guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
-            // Prefer changes that are already in memory for another watch's large response. Reading them from the store
-            // again would put a second copy of a large revision into memory.
-            var shared: EventRun? = held.first { watcher.cursor != compacted && serves($0, watcher) }.map(EventRun.init)
-            if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
-                place(number)
-            } else if watcher.cursor != compacted,
-                let position = log.position(of: watcher.cursor, for: groups[watcher.group].subject)
-            {
-                // Read from the recent changes in memory. A watch at the compaction revision must not do so, because
-                // only the store knows which changes of that revision remain.
-                left -= readLog(number, watcher, from: position, reserve)
-            } else if shared != nil || history.map({ serves($0.run.firstBatch, watcher) }) ?? false {
-                let subject: WatchSubject = groups[watcher.group].subject
-                var encoder = EventEncoder(subject, limits)
-                var cursor: Int64 = watcher.cursor
-                left -=
-                    shared?.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder)
-                    ?? history?.run.encode(subject, from: &cursor, limit: limits.responseBytes, into: &encoder) ?? 0
-                left -= encoder.byteCount / Self.bytesPerEvent
-                advance(number, watcher, to: cursor, encoder, reserve)
-                if let run = history?.run, cursor <= run.last { history?.endPosition = lagging.endPosition }
-            } else {
-                watchers[number]?.place = .unread(position: unread.append(number))
-            }
+            let before: Int = effort
+            let examined: Int = catchUp(number, sharesRead: true, reserve)
+            left -= hasTenants ? effort - before : examined
         }
+        var admitted: [Int] = []
+        if !waitingParties.isEmpty {
+            admitted = takeTurns(limit: limit, reserve)
+            notifyAwaitedProgress()
+        }
+        lastCatchUp = nil
+        removeClosedWatches(limit: limit)
         if let end = history?.endPosition, lagging.startPosition >= end { history = nil }
         readStore()
+        return admitted
+    }
+
+    /// Delivers up to one response to a watch that was taken from its queue, and files the watch again.
+    /// - Parameter sharesRead: whether the watch comes from `lagging`.
+    /// - Returns: the approximate number of events examined.
+    @discardableResult
+    mutating func catchUp(_ number: Int, sharesRead: Bool, _ reserve: Reserve) -> Int {
+        guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
+        effort += WatchWork.visit
+        if watcher.cursor > log.last || streams[watcher.stream]?.isBlocked(limits) ?? true {
+            place(number)
+            return 0
+        }
+        guard let (next, examined) = nextEvents(of: watcher) else {
+            awaitStore(number, party: groups[watcher.group].party)
+            return 0
+        }
+        effort += examined
+        let needsHistory: Bool = !next.isFromLog && history.map { next.end <= $0.run.last } ?? false
+        advance(number, watcher, to: next.end, next.events, sharesRead: sharesRead && needsHistory, reserve)
+        if needsHistory { history?.endPosition = lagging.endPosition }
+        return examined + next.events.byteCount / Self.bytesPerEvent
+    }
+
+    /// Encodes up to one response of events for a watch that is behind, or returns nil if they are not in memory.
+    private mutating func nextEvents(of watcher: Watcher) -> (next: CatchUp, examined: Int)? {
+        let subject: WatchSubject = groups[watcher.group].subject
+        if let last = lastCatchUp, last.start == watcher.cursor, last.subject == subject { return (last, 0) }
+        var next = CatchUp(
+            subject: subject, start: watcher.cursor, end: watcher.cursor, events: EventEncoder(subject, limits))
+        let bytes: Int = limits.responseBytes
+        let examined: Int
+        if watcher.cursor != compacted, let position = log.position(of: watcher.cursor, for: subject) {
+            // Read from the recent changes in memory. A watch at the compaction revision must not do so, because only
+            // the store knows which changes of that revision remain.
+            let workLimit: Int? = hasTenants ? limits.stepWork : nil
+            examined = log.encode(
+                subject, at: position, from: &next.end, limit: bytes, workLimit: workLimit, into: &next.events)
+            next.isFromLog = true
+        } else if let batch = held.first(where: { watcher.cursor != compacted && serves($0, watcher) }) {
+            // Prefer changes that are already in memory for another watch's large response. Reading them from the store
+            // again would put a second copy of a large revision into memory.
+            var run = EventRun(batch)
+            examined = run.encode(subject, from: &next.end, limit: bytes, into: &next.events)
+        } else if history.map({ serves($0.run.firstBatch, watcher) }) ?? false {
+            examined = history?.run.encode(subject, from: &next.end, limit: bytes, into: &next.events) ?? 0
+        } else {
+            return nil
+        }
+        if hasTenants { lastCatchUp = next }
+        return (next, examined)
+    }
+
+    /// Lets a watch wait for a read of the store.
+    private mutating func awaitStore(_ number: Int, party: Int) {
+        if hasTenants {
+            let position: Int = parties[party].unadmitted.append(number)
+            watchers[number]?.place = .unadmitted(position: position, party: UInt16(party))
+        } else {
+            watchers[number]?.place = .unread(position: unread.append(number))
+        }
     }
 
     /// Whether a batch has the next changes that a watch needs.
@@ -201,20 +282,10 @@ extension WatchHub {
             && !subject.lacksPrevious(in: batch) && (batch.keys?.covers(subject.range) ?? true)
     }
 
-    /// Delivers up to one response of matching events to a watch that is behind, from the recent changes in memory.
-    /// - Returns: the approximate number of events examined.
-    private mutating func readLog(_ number: Int, _ watcher: Watcher, from position: Int, _ reserve: Reserve) -> Int {
-        let subject = groups[watcher.group].subject
-        var encoder = EventEncoder(subject, limits)
-        var cursor = watcher.cursor
-        let seen: Int = log.encode(subject, at: position, from: &cursor, limit: limits.responseBytes, into: &encoder)
-        advance(number, watcher, to: cursor, encoder, reserve)
-        return seen + encoder.byteCount / Self.bytesPerEvent
-    }
-
     /// Sends the events in `encoder` to a watch, and lets the watch continue at revision `cursor`.
-    private mutating func advance(
-        _ number: Int, _ watcher: Watcher, to cursor: Int64, _ encoder: EventEncoder, _ reserve: Reserve
+    mutating func advance(
+        _ number: Int, _ watcher: Watcher, to cursor: Int64, _ encoder: EventEncoder, sharesRead: Bool = false,
+        _ reserve: Reserve
     ) {
         precondition(cursor >= watcher.cursor, "a watch goes back from \(watcher.cursor) to \(cursor)")
         if !encoder.isEmpty {
@@ -225,7 +296,7 @@ extension WatchHub {
             eventsSent += UInt64(count)
         }
         watchers[number]?.cursor = cursor
-        place(number)
+        place(number, sharesRead: sharesRead)
     }
 
     /// Requests older changes from the store, for all watches that wait for them.
@@ -238,7 +309,9 @@ extension WatchHub {
     /// covers more of the history when more watches wait. Otherwise the cost would be the number of watches times the
     /// length of the history.
     private mutating func readStore() {
-        guard readingFrom == nil, history == nil, !unread.isEmpty else { return }
+        guard readingFrom == nil, history == nil else { return }
+        admitReaders()
+        guard !unread.isEmpty else { return }
         let waiting: [Watcher] = unread.all.compactMap { watchers[$0] }
         readsForLowestCursor.toggle()
         let cursor: Int64 = waiting.prefix(readsForLowestCursor ? .max : 1).reduce(.max) { min($0, $1.cursor) }
@@ -251,10 +324,12 @@ extension WatchHub {
         let scale: Int = min(1 + waiting.count / Self.watchesPerReadSize, Self.largestReadScale)
         // Read no more than the waiting streams can buffer. Further events would be dropped, and read again later.
         let buffers: Int = min(scale, Set(waiting.lazy.map(\.stream)).count)
+        // An answer is scanned or sorted without interruption, so it is small while tenants share the event loop.
+        let bytes: Int = hasTenants ? limits.responseBytes : buffers * limits.unsentBytes
         let read: HistoryRead = HistoryRead(
             first: cursor, keys: KeyRangeSet(subjects.map(\.range)),
             withPrevious: KeyRangeSet(subjects.filter(\.hasPrevious).map(\.range)),
-            bytes: buffers * limits.unsentBytes, slices: scale * Self.slicesPerRead)
+            bytes: bytes, slices: scale * Self.slicesPerRead)
         feedRequests.append(.changes(read))
     }
 
@@ -266,7 +341,7 @@ extension WatchHub {
         for number in unread.removeAll() {
             guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
             if watcher.cursor > log.last || serves(batch, watcher) {
-                place(number)
+                place(number, sharesRead: true)
             } else {
                 watchers[number]?.place = .unread(position: unread.append(number))
             }

@@ -7,6 +7,10 @@ extension WatchHub {
     /// Handles a client's request. Its response may have to wait for an answer of the member.
     public mutating func receive(_ request: WatchRequest, on stream: Int) {
         guard streams[stream] != nil else { preconditionFailure("stream \(stream) is not open") }
+        if !hold(request, on: stream) { handle(request, on: stream) }
+    }
+
+    mutating func handle(_ request: WatchRequest, on stream: Int) {
         // Forget the user of a stream without watches. Auth changes are announced only while there are watches, so
         // authentication may have been switched off unnoticed.
         if streams[stream].map({ $0.watchers.isEmpty && $0.requests.count == 0 }) == true {
@@ -150,6 +154,7 @@ extension WatchHub {
     }
 
     mutating func respond(on stream: Int, _ encode: (inout ResponseHeader, inout [UInt8]) -> Void) {
+        if streams[stream]?.isClosed == true { return }
         var header = header
         header.revision = 0
         streams[stream]?.unsentAnswers += 1
@@ -169,7 +174,7 @@ extension WatchHub {
             guard let number = streams[stream]?.watchers[id], let watcher = watchers[number], watcher.notifiesProgress
             else { continue }
             watchers[number]?.hasSent = false
-            guard !watcher.hasSent, case .synced = watcher.place else { continue }
+            guard !watcher.hasSent, isSynced(watcher) else { continue }
             respond(on: stream) { header, out in
                 header.revision = current
                 WatchResponse.append(header, id: id, to: &out)
@@ -179,14 +184,14 @@ extension WatchHub {
 
     /// Answers each client's progress request once the changes up to the revision at the time of that request have
     /// arrived. As in etcd, a stream gets no answer if it has no watch, or if one of its watches is behind or starts at
-    /// a future revision.
+    /// a future revision. If a watch only waits for its tenant's turn, the answer waits with it.
     mutating func notifyAwaitedProgress() {
         if awaitingProgress.isEmpty { return }
         var waiting: [Int] = []
         swap(&waiting, &awaitingProgress)
         for stream in waiting {
             guard let awaited = streams[stream]?.awaitedProgress else { continue }
-            guard awaited <= log.last || limits.has(.progressAhead) else {
+            guard awaited <= log.last && !waitsForTurn(stream) || limits.has(.progressAhead) else {
                 awaitingProgress.append(stream)
                 continue
             }
@@ -202,8 +207,6 @@ extension WatchHub {
 
     private func areAllSynced(on stream: Int) -> Bool {
         guard let numbers = streams[stream]?.watchers.values, !numbers.isEmpty else { return false }
-        return numbers.allSatisfy { number in
-            if case .synced? = watchers[number]?.place { true } else { false }
-        }
+        return numbers.allSatisfy { watchers[$0].map(isSynced) ?? false }
     }
 }

@@ -1,6 +1,7 @@
 internal import Base
 public import MartletEtcdProto
 public import MartletMVCC
+internal import MartletTenancy
 
 /// The watches of the streams that one event loop serves, as a pure state machine. Its inputs are changes of the store
 /// and requests of clients; its outputs are responses and requests to the member.
@@ -18,9 +19,12 @@ public import MartletMVCC
 /// // hub.takeOutput { stream, output in … }
 /// ```
 ///
-/// Invariants: (1) every watch is in exactly one of `future`, `lagging`, `unread`, its stream's `parked` and the
-/// `synced` list of its group of identical watches; (2) a synced watch's cursor is `log.last + 1`; (3) all matching
-/// changes below a watch's cursor have been passed to its stream.
+/// While the cluster has tenants, they take turns at all large work; see `WatchHub+Turns.swift`.
+///
+/// Invariants: (1) every watch is in exactly one of `future`, `lagging`, `unread`, a party's `unadmitted`, its stream's
+/// `parked` and the `synced` list of its group of identical watches; (2) a synced watch's cursor is `log.last + 1`, or
+/// that of its group's backlog; (3) all matching changes below a watch's cursor have been passed to its stream; (4) a
+/// party is in `waitingParties` once if it has turns, and otherwise not at all.
 public struct WatchHub: Sendable {
     var limits: WatchLimits
     /// The cluster ID, member ID and term for every response. The revision is filled in for each response.
@@ -39,7 +43,8 @@ public struct WatchHub: Sendable {
     var index = RangeIndex()
     /// Watches that start at a revision that has not been reached yet, ordered by that revision.
     var future = IndexedPriorityQueue<Int64>()
-    /// Watches that catch up, in the order in which they are served.
+    /// Watches that catch up, in the order in which they are served. While there are tenants, it holds only those that
+    /// `history` was read for.
     var lagging = WatcherQueue()
     /// Watches that wait for changes from the store, in the order in which they are served.
     var unread = WatcherQueue()
@@ -70,6 +75,30 @@ public struct WatchHub: Sendable {
     var touched: [Int] = []
     /// The number of events sent, counted once for each watch that received them.
     public internal(set) var eventsSent: UInt64 = 0
+    /// The sizes of the events in the output that has not been taken.
+    public internal(set) var sentEvents: [SentEvents] = []
+
+    var tenants: WatchTenants = WatchTenants(TenantTable())
+    var parties: [WatchParty] = [WatchParty()]
+    var freeParties: [Int] = []
+    /// The index in `parties` of each tenant's party, by the tenant's name.
+    var partyNumbers: [String: Int] = [:]
+    /// The parties that have waiting work, in the order in which they are served.
+    var waitingParties: ArraySlice<Int> = []
+    /// The backlog of each postponed group, by group number.
+    var backlogs: [Int: GroupBacklog] = [:]
+    /// The size of the events in `backlogs`.
+    var backlogBytes: Int = 0
+    /// The events that were last encoded in this call of ``work(limit:reserve:)``, for identical watches to reuse.
+    var lastCatchUp: CatchUp?
+    /// The number of times that output has been taken.
+    var step: Int = 0
+    /// All work done so far, in the units of ``WatchWork``.
+    var effort: Int = 0
+    /// The number of closed streams that still have watches.
+    var closingStreams: Int = 0
+    /// The index in `watchers` that the search for the watches of closed streams has reached.
+    var sweepPosition: Int = 0
 
     /// - Parameter header: cluster, member and term.
     public init(limits: WatchLimits = WatchLimits(), header: ResponseHeader) {
@@ -80,11 +109,13 @@ public struct WatchHub: Sendable {
 
     /// The number of watches that have been created and not cancelled.
     public var watcherCount: Int { watchers.count - freeWatchers.count }
-    public var streamCount: Int { streams.count - freeStreams.count }
+    public var streamCount: Int { streams.count - freeStreams.count - closingStreams }
     /// The number of unsynced watches.
-    public var unsyncedCount: Int { watcherCount - groups.reduce(0) { $0 + $1.synced.count } }
+    public var unsyncedCount: Int { watcherCount - groups.reduce(0) { $0 + ($1.isPostponed ? 0 : $1.synced.count) } }
     /// Whether ``work(limit:reserve:)`` or ``takeFailures()`` has work.
-    public var hasWork: Bool { !lagging.isEmpty || history != nil || !revoked.isEmpty }
+    public var hasWork: Bool {
+        !lagging.isEmpty || history != nil || !revoked.isEmpty || !waitingParties.isEmpty || closingStreams > 0
+    }
 
     /// Sets how many unsent bytes each stream may have in memory. The caller lowers this limit when memory is scarce.
     public mutating func setUnsentByteLimit(_ bytes: Int) {
@@ -109,15 +140,30 @@ public struct WatchHub: Sendable {
         return streams.count - 1
     }
 
-    /// Closes a stream with its watches.
+    /// Closes a stream with its watches. While there are tenants, ``work(limit:reserve:)`` removes many watches later.
     public mutating func close(_ stream: Int) {
-        guard let closed = streams[stream] else { preconditionFailure("stream \(stream) is not open") }
-        for id in closed.watchers.keys.sorted() { closed.watchers[id].map { remove($0) } }
+        guard let closed = streams[stream], !closed.isClosed else {
+            preconditionFailure("stream \(stream) is not open")
+        }
         waitingRequests -= closed.requests.count
         if closed.longResponse != nil { held.release(stream) }
+        if hasTenants, closed.watchers.count > limits.fewWatches {
+            var remains = WatchStream()
+            remains.isClosed = true
+            remains.watchers = closed.watchers
+            remains.parked = closed.parked
+            streams[stream] = remains
+            closingStreams += 1
+            return
+        }
+        for id in closed.watchers.keys.sorted() { closed.watchers[id].map { remove($0) } }
+        free(stream: stream)
+        leaveIfUnwatched()
+    }
+
+    private mutating func free(stream: Int) {
         streams[stream] = nil
         freeStreams.append(stream)
-        leaveIfUnwatched()
     }
 
     /// Reports that all output of a stream has been sent. The stream then continues with the next part of a large
@@ -136,8 +182,8 @@ public struct WatchHub: Sendable {
         } else if streams[stream]?.hasOutput == false {
             appendNextPart(of: stream)
         }
-        guard isBlocked, let parked = streams[stream]?.parked.removeAll() else { return !tookRequests }
-        for watcher in parked { place(watcher) }
+        guard isBlocked else { return !tookRequests }
+        unpark(stream)
         return true
     }
 
@@ -148,6 +194,11 @@ public struct WatchHub: Sendable {
     /// Resumes the watches of a stream, after memory has become available for the response that `Reserve` refused.
     public mutating func resume(_ stream: Int) {
         streams[stream]?.awaitsMemory = false
+        unpark(stream)
+    }
+
+    private mutating func unpark(_ stream: Int) {
+        if hasTenants { return enqueueCatchUp(of: stream) }
         for watcher in streams[stream]?.parked.removeAll() ?? [] { place(watcher) }
     }
 
@@ -170,13 +221,16 @@ public struct WatchHub: Sendable {
     /// been sent or the member has answered. A backlog of events does not block requests, because it may never end.
     public func takesRequests(_ stream: Int) -> Bool {
         guard let stream = streams[stream] else { return false }
-        return stream.requests.count < limits.queuedRequests && stream.unsentAnswers < limits.queuedRequests
+        return stream.requests.count + stream.heldRequests.count < limits.queuedRequests
+            && stream.unsentAnswers < limits.queuedRequests
     }
 
     // MARK: Output
 
     /// Passes the collected output of each stream to `body`.
     public mutating func takeOutput(_ body: (_ stream: Int, _ output: WatchOutput) -> Void) {
+        step += 1
+        sentEvents.removeAll(keepingCapacity: true)
         var numbers: [Int] = []
         swap(&numbers, &streamsWithOutput)
         for number in numbers {
@@ -201,27 +255,48 @@ public struct WatchHub: Sendable {
 
     /// Files a watch according to the next revision that it needs: in `future`, in `lagging`, among its group's
     /// up-to-date watches, or in `parked` if its stream is blocked. The watch must not be in any of these yet.
-    mutating func place(_ number: Int) {
+    /// - Parameter sharesRead: whether `history` was read for this watch, and has its next changes.
+    mutating func place(_ number: Int, sharesRead: Bool = false) {
         guard let watcher = watchers[number] else { preconditionFailure("no watch \(number)") }
         if watcher.cursor > log.last + 1 {
             future.set(number, watcher.cursor)
             watchers[number]?.place = .future
         } else if streams[watcher.stream]?.isBlocked(limits) ?? true {
-            if let position = streams[watcher.stream]?.parked.append(number) {
-                watchers[number]?.place = .parked(position: position)
-            }
+            park(number, on: watcher.stream)
         } else if watcher.cursor == log.last + 1 {
             join(number)
+        } else if hasTenants, !sharesRead {
+            park(number, on: watcher.stream)
+            enqueueCatchUp(of: watcher.stream)
         } else {
             watchers[number]?.place = .lagging(position: lagging.append(number))
         }
     }
 
+    private mutating func park(_ number: Int, on stream: Int) {
+        guard let position = streams[stream]?.parked.append(number) else { return }
+        watchers[number]?.place = .parked(position: position)
+    }
+
     private mutating func join(_ number: Int) {
-        guard let group = watchers[number]?.group else { return }
+        guard var group = watchers[number]?.group else { return }
+        // The watches of a postponed group are behind this one, so another group takes over the subject.
+        while groups[group].isPostponed || groups[group].isRetired {
+            if !groups[group].isRetired { groupNumbers[groups[group].subject] = nil }
+            groups[group].isRetired = true
+            let successor: Int = takeGroup(groups[group].subject)
+            releaseGroup(group)
+            group = successor
+            watchers[number]?.group = group
+        }
         if groups[group].synced.isEmpty { index.insert(groups[group].subject.range, group) }
         watchers[number]?.place = .synced(position: groups[group].synced.count)
         groups[group].synced.append(number)
+    }
+
+    /// Returns whether a watch has been given all its events through the end of the log.
+    func isSynced(_ watcher: Watcher) -> Bool {
+        if case .synced = watcher.place { !groups[watcher.group].isPostponed } else { false }
     }
 
     /// Removes a watch from the up-to-date watches in its group of identical watches. O(1).
@@ -245,12 +320,17 @@ public struct WatchHub: Sendable {
         case .parked(let position): streams[watcher.stream]?.parked.remove(position: position)
         case .lagging(let position): lagging.remove(position: position)
         case .unread(let position): unread.remove(position: position)
+        case .unadmitted(let position, let party): parties[Int(party)].unadmitted.remove(position: position)
         case .none: break
         }
         streams[watcher.stream]?.watchers[watcher.id] = nil
         releaseGroup(watcher.group)
         watchers[number] = nil
         freeWatchers.append(number)
+        if streams[watcher.stream]?.isClosed == true, streams[watcher.stream]?.watchers.isEmpty == true {
+            closingStreams -= 1
+            free(stream: watcher.stream)
+        }
     }
 
     /// Returns the number of the group of watches with this key range and these options, and counts one more watch in
@@ -260,7 +340,7 @@ public struct WatchHub: Sendable {
         if let known = groupNumbers[subject] {
             number = known
         } else {
-            let group = WatchGroup(subject: subject)
+            let group = WatchGroup(subject: subject, party: party(of: subject))
             if let free = freeGroups.popLast() {
                 groups[free] = group
                 number = free
@@ -271,13 +351,20 @@ public struct WatchHub: Sendable {
             groupNumbers[subject] = number
         }
         groups[number].users += 1
+        parties[groups[number].party].watches += 1
         return number
     }
 
     private mutating func releaseGroup(_ number: Int) {
         groups[number].users -= 1
-        guard groups[number].users == 0 else { return }
-        groupNumbers[groups[number].subject] = nil
+        parties[groups[number].party].watches -= 1
+        freeIfUnused(number)
+    }
+
+    /// Frees a group that has no watches, unless a queued turn still names it.
+    mutating func freeIfUnused(_ number: Int) {
+        guard groups[number].users == 0, !groups[number].isPostponed else { return }
+        if !groups[number].isRetired { groupNumbers[groups[number].subject] = nil }
         freeGroups.append(number)
     }
 
@@ -317,6 +404,15 @@ public struct WatchLimits: Sendable {
     public var fragmentBytes = 1_572_864 + 524_288
     /// The size limit in bytes of one response to an unsynced watch. A revision is never split to meet it.
     public var responseBytes = 256 << 10
+    /// While there are tenants: the work that one of them gets in a step, counted in events examined. It takes about
+    /// 0.1 ms, and is enough for ten connections or 200 watches.
+    public var stepWork: Int = 2000
+    /// While there are tenants: the most identical watches that get an event without waiting for a turn, and the most
+    /// watches that are removed at once when their stream closes.
+    public var fewWatches: Int = 16
+    /// The most watches of one tenant that take part in a read of the store. Each of them is visited when the read
+    /// begins and when it ends.
+    public var readersOfTenant: Int = 512
     #if DEBUG
         /// An injected fault, to show that the tests' checks of watch histories detect it.
         package var fault: WatchFault?

@@ -22,7 +22,7 @@ public struct WatchDescription: Sendable, Equatable {
 
 /// Which events a watch delivers and in what form. Watches of the same subject share the encoded events.
 public struct WatchSubject: Hashable, Sendable {
-    private let key: [UInt8]
+    let key: [UInt8]
     /// The range end as in a request. It is empty for a single key, which saves an allocation.
     private let rangeEnd: [UInt8]
     public var omitsPuts = false

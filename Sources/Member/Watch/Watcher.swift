@@ -12,12 +12,13 @@ struct Watcher: Sendable {
         case future
         case lagging(position: Int)
         case unread(position: Int)
+        case unadmitted(position: Int, party: UInt16)
         case parked(position: Int)
     }
 
     // The order and size of the fields keep this struct small: there may be a million watches.
     private let streamNumber: UInt32
-    private let groupNumber: UInt32
+    private var groupNumber: UInt32
     let id: Int64
     /// The next revision that the watch needs.
     var cursor: Int64
@@ -35,12 +36,21 @@ struct Watcher: Sendable {
     }
 
     var stream: Int { Int(streamNumber) }
-    var group: Int { Int(groupNumber) }
+    var group: Int {
+        get { Int(groupNumber) }
+        set { groupNumber = UInt32(newValue) }
+    }
 }
 
 /// The watches that have the same key range and options. Those that are up to date share their encoded responses.
 struct WatchGroup: Sendable {
     let subject: WatchSubject
+    /// Whether the watches in `synced` wait for their turn to receive a ``GroupBacklog``.
+    var isPostponed: Bool = false
+    /// Whether another group has taken over this subject. A watch that becomes up to date moves there.
+    var isRetired: Bool = false
+    /// The index in `WatchHub.parties` of the party that these watches belong to.
+    var party: Int
     /// The number of watches in this group, whether they are up to date or not.
     var users = 0
     var synced = SyncedWatchers()
@@ -81,12 +91,19 @@ struct SyncedWatchers: Sendable, RandomAccessCollection {
 struct WatchStream: Sendable {
     /// Requests that wait for the member or for an earlier request, in order.
     var requests = PendingWatchRequests()
+    /// Requests that wait for their tenant's turn. They follow those in `requests`.
+    var heldRequests: ArraySlice<WatchRequest> = []
     /// The index in `WatchHub.watchers` of each watch of this stream, keyed by watch ID.
     var watchers: [Int64: Int] = [:]
     /// IDs of watches that ended because of a compaction and that the client has not cancelled yet.
     var compacted: Set<Int64> = []
-    /// The watches that are paused until this stream's pending output has been sent.
+    /// The watches that are paused until this stream's pending output has been sent. While there are tenants,
+    /// watches that are behind also wait here for the stream's turn.
     var parked = WatcherQueue()
+    /// Whether a turn for the watches in `parked` is queued.
+    var hasCatchUpTurn: Bool = false
+    /// Whether the stream has been closed, and remains only until its watches have been removed.
+    var isClosed: Bool = false
     /// The number of bytes of output since `WatchHub.drained` last reported that all output was sent.
     var unsentBytes = 0
     /// The number of responses without events since `WatchHub.drained` last reported that all output was sent.
@@ -112,7 +129,7 @@ struct WatchStream: Sendable {
     private var nextID: Int64 = 0
 
     func isBlocked(_ limits: WatchLimits) -> Bool {
-        awaitsMemory || unsentBytes > limits.unsentBytes || unfinished != nil
+        awaitsMemory || unsentBytes > limits.unsentBytes || unfinished != nil || isClosed
     }
 
     var longResponse: LongResponse? { unfinished?.response }

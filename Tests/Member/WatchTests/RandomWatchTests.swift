@@ -20,6 +20,18 @@ import Testing
         #expect(run.eventCount > 20, "seed \(seed)")
     }
 
+    /// The limits are so low that most work waits for a turn.
+    @Test(arguments: 1...UInt64(30)) func tellsEverythingOnceWhileTenantsComeAndGo(seed: UInt64) throws {
+        var limits = Self.limits(seed: seed)
+        limits.stepWork = seed % 5 < 2 ? 250 : 1000
+        limits.fewWatches = Int(seed % 7 % 3)
+        limits.readersOfTenant = seed % 4 < 2 ? 3 : 512
+        var run = try RandomWatches(seed: seed, limits, hasTenants: true)
+        let violation = try run.run(steps: 600)
+        #expect(violation == nil, "seed \(seed)")
+        #expect(run.eventCount > 20, "seed \(seed)")
+    }
+
     #if DEBUG
         /// The control: every mistake of the list is seen by the checker, and not without it.
         @Test(arguments: WatchFault.allCases) func checkerSees(fault: WatchFault) throws {

@@ -13,6 +13,8 @@ struct RandomWatches {
     private static let keys = ["a", "b", "c", "d", "e"]
 
     private let watches: TestWatches
+    /// Whether tenants come and go, and watches come in threes, so that many are identical.
+    private let hasTenants: Bool
     private var random: SeededGenerator
     private var checker = WatchChecker()
     private var traces: [WatchTrace] = []
@@ -24,7 +26,8 @@ struct RandomWatches {
     private var lastID: Int64 = 0
     private var lastValue = 0
 
-    init(seed: UInt64, _ limits: WatchLimits) throws {
+    init(seed: UInt64, _ limits: WatchLimits, hasTenants: Bool = false) throws {
+        self.hasTenants = hasTenants
         random = SeededGenerator(seed: seed)
         watches = try TestWatches(limits: limits)
     }
@@ -33,20 +36,30 @@ struct RandomWatches {
 
     /// - Returns: what is wrong, or nil.
     mutating func run(steps: Int) throws -> WatchChecker.Violation? {
-        for _ in 0..<steps {
+        for number in 0..<steps {
+            if hasTenants, number % 40 == 0 { try watches.define(Self.keys.filter { _ in random.chance(1, in: 3) }) }
             try step()
             try collect()
         }
         let last = try watches.store.txn(.with { $0.success = Self.keys.map { put($0) } }).header.revision
         checker.write(Self.keys.map { ObservedChange($0, "\(lastValue)") }, at: last)
         while !lost.isEmpty { reopen() }
+        // Tenants take turns, so their watches may need further rounds.
+        for _ in 0..<(hasTenants ? 30 : 1) {
+            let before = (watches.hub.eventsSent, watches.readsAnswered)
+            try catchUp()
+            if before == (watches.hub.eventsSent, watches.readsAnswered) { break }
+        }
+        return checker.violation(of: traces, through: last)
+    }
+
+    private mutating func catchUp() throws {
         for _ in 0..<1500 {
             try watches.runMember()
             try watches.runHub()
             for stream in open.keys.sorted() { watches.hub.drained(stream) }
             try collect()
         }
-        return checker.violation(of: traces, through: last)
     }
 
     private mutating func step() throws {
@@ -85,8 +98,10 @@ struct RandomWatches {
         subject.omitsDeletions = random.chance(1, in: 8)
         let current = watches.store.store.currentRevision
         let start = random.chance(1, in: 2) ? max(1, current + 3 - Int64(random.next(below: 60))) : nil
-        traces.append(WatchTrace("watch \(traces.count) of \(key) from \(start ?? 0)", subject, from: start))
-        ask(for: traces.count - 1)
+        for _ in 0..<(hasTenants ? 3 : 1) {
+            traces.append(WatchTrace("watch \(traces.count) of \(key) from \(start ?? 0)", subject, from: start))
+            ask(for: traces.count - 1)
+        }
     }
 
     /// Asks for a watch on any stream, for the first time or again.

@@ -2,6 +2,7 @@ import Base
 import Foundation
 import MartletEtcdProto
 import MartletMVCC
+import MartletTenancy
 import MartletWatch
 import StoreTestSupport
 import SwiftProtobuf
@@ -13,6 +14,7 @@ final class TestWatches {
     let store: TestStore
     var hub: WatchHub
     var feed = EventFeed()
+    private var tenants = TenantTable()
     private(set) var responses: [Int: [Etcdserverpb_WatchResponse]] = [:]
     /// The beginning of a message in pieces, and the length that was announced.
     var pieces: [Int: (bytes: [UInt8], length: Int?)] = [:]
@@ -28,13 +30,27 @@ final class TestWatches {
         hub = WatchHub(limits: limits, header: TestStore.header)
     }
 
+    /// Replaces the tenants by one for each name, which is also its prefix.
+    func define(_ names: [String]) throws {
+        let definitions: [TenantTable.Definition] = try names.map { name in
+            let tenant = try Tenant(name: name, prefix: name)
+            return TenantTable.Definition(key: tenant.key, value: tenant.encoded, created: 1, hasLease: false)
+        }
+        tenants = TenantTable(definitions)
+    }
+
+    private func announceTenants() {
+        if let (sinks, message) = feed.announce(tenants), sinks.contains(0) { reports.append(message) }
+    }
+
     /// The member's part of a step: questions are answered, changes published.
     func runMember() throws {
         for question in hub.takeFeedRequests() {
-            if let report = feed.receive(question, from: 0, store.store, header: TestStore.header) {
-                reports.append(report)
-            }
+            let report = feed.receive(question, from: 0, store.store, header: TestStore.header)
+            announceTenants()
+            if let report { reports.append(report) }
         }
+        announceTenants()
         if let (_, batch) = try feed.publish(store.store) { reports.append(.published(batch, TestStore.header)) }
         if let (_, report) = try feed.read(store.store) { reports.append(report) }
     }

@@ -22,8 +22,17 @@ extension Member {
             let reader = ClientIdentity(user: request.identity.user, revision: context.applier.auth.revision)
             context.responses.report(.permitted(reader, id), to: sink)
         }
-        if let report = watches.receive(feed, from: sink, context.applier.store, header: context.header) {
-            context.responses.report(report, to: sink)
+        let report: FeedMessage? = watches.receive(feed, from: sink, context.applier.store, header: context.header)
+        reportTenants()
+        if let report { context.responses.report(report, to: sink) }
+    }
+
+    /// Tells the event loops with watches the tenants, unless they know them.
+    private func reportTenants() {
+        guard let (sinks, message) = watches.announce(context.applier.store.tenants) else { return }
+        for sink in sinks {
+            releasePublications(to: sink)
+            context.responses.report(message, to: sink)
         }
     }
 
@@ -62,6 +71,7 @@ extension Member {
     func publishEvents() {
         guard watches.hasSubscribers || watches.hasReads else { return }
         reportAccessChange()
+        reportTenants()
         let store = context.applier.store
         do throws(StoreError) {
             // Publishing a row costs its own bytes and those of its previous value, and every second slice may do no

@@ -110,6 +110,16 @@ extension CallService {
         activity.count(load, times: factor, of: origin, key: request.span.extracting(key), at: now)
     }
 
+    /// Adds the events of a watch to the counters for `martletctl top`, if they are picked as a sample. They count as
+    /// bytes of responses, and not as calls.
+    /// - Parameter key: the first key of the watched range.
+    func count(eventBytes: Int, key: [UInt8], of origin: CallOrigin, _ now: NIODeadline) {
+        guard let activity = observation?.activity else { return }
+        let factor: Int = activity.sample(bytes: eventBytes, at: now)
+        if factor == 0 { return }
+        activity.count(Activity.Load(responseBytes: eventBytes), times: factor, of: origin, key: key.span, at: now)
+    }
+
     /// Counts and audits a watch that the member has refused.
     func observe(watchRefusal reason: String, of origin: CallOrigin) {
         let error: EtcdError = EtcdError.refusals.first { $0.textInGo == reason } ?? .permissionDenied

@@ -141,6 +141,7 @@ package final class CallService<Connection: CallConnection> {
         metrics.watches = .init(
             streams: watches.streamCount, watchers: watches.watcherCount, unsynced: watches.unsyncedCount,
             eventsSent: watches.eventsSent)
+        metrics.tenantWatches = watches.tenantLoads
         return metrics
     }
 
@@ -303,6 +304,8 @@ extension CallService {
     private func count(_ event: WatchStreams<Connection>.Event) {
         switch event {
         case .sent(let bytes): counters.send(.watch, bytes: bytes)
+        case .sentEvents(let events, let origin, let now):
+            count(eventBytes: events.bytes, key: events.key, of: origin, now)
         case .ended(let code): counters.finish(.watch, code)
         case .refused(let reason, let origin): observe(watchRefusal: reason, of: origin)
         }

@@ -24,6 +24,8 @@ final class WatchStreams<Connection: CallConnection> {
         let connection: Connection?
         let local: (id: UInt64, events: LocalMember.Events.Continuation)?
         var isPaused = false
+        /// The client's messages that wait behind the requests that the hub holds for their tenant's turn.
+        var undecoded: ArraySlice<[UInt8]> = []
         /// The bytes of memory reserved for this stream's upcoming watch responses, which have not been sent yet.
         var reservedBytes = 0
         /// The bytes sent so far of a message that is being sent in pieces.
@@ -54,6 +56,10 @@ final class WatchStreams<Connection: CallConnection> {
     /// would end all of them before it reads a socket again.
     private static var pauseAfterFailures: TimeAmount { .milliseconds(1) }
 
+    /// While there are tenants, the steps of waiting work have this pause in between. An event loop reads its sockets
+    /// only when no task is due.
+    private static var pauseBetweenTurns: TimeAmount { .microseconds(100) }
+
     /// The upper bound on the configured progress interval, so that a deadline cannot overflow.
     private static var longestProgressInterval: TimeAmount { .hours(24 * 365) }
 
@@ -61,7 +67,7 @@ final class WatchStreams<Connection: CallConnection> {
     private let limits: CallLimits
     /// Submits requests to the member, and returns false if the member's request queue is full.
     private let submit: ([ClientRequest]) -> Bool
-    /// The callback that is told of each message sent, each ended call and each refused watch.
+    /// The callback that is told of the messages and events sent, each ended call and each refused watch.
     private let report: (Event) -> Void
 
     private let waitingOutput: Waiters<CallKey>
@@ -79,6 +85,7 @@ final class WatchStreams<Connection: CallConnection> {
 
     enum Event {
         case sent(bytes: Int)
+        case sentEvents(SentEvents, CallOrigin, at: NIODeadline)
         case ended(GRPCCode)
         case refused(String, CallOrigin)
     }
@@ -101,6 +108,12 @@ final class WatchStreams<Connection: CallConnection> {
     var watcherCount: Int { hub.watcherCount }
     var unsyncedCount: Int { hub.unsyncedCount }
     var eventsSent: UInt64 { hub.eventsSent }
+
+    var tenantLoads: [String: TenantWatchLoad] {
+        var loads: [String: TenantWatchLoad] = [:]
+        hub.forEachTenant { name, watches, bytes in loads[name] = TenantWatchLoad(watches: watches, eventBytes: bytes) }
+        return loads
+    }
 
     // MARK: The client's side
 
@@ -152,15 +165,33 @@ final class WatchStreams<Connection: CallConnection> {
     /// Decodes and handles a client's `WatchRequest`.
     /// - Returns: false if `key` does not name a watch stream.
     func receive(_ message: [UInt8], on key: CallKey) -> Bool {
-        guard let number = numbers[key] else { return false }
+        guard let number = numbers[key], let stream = streams[number] else { return false }
+        changed.append(number)
+        if stream.undecoded.isEmpty, !hub.holdsEnoughRequests(of: number) {
+            decode(message, on: number)
+        } else {
+            stream.undecoded.append(message)
+        }
+        return true
+    }
+
+    private func decode(_ message: [UInt8], on number: Int) {
         do {
             let request = try Etcdserverpb_WatchRequest(serializedBytes: message)
             if let request = WatchRequest(request) { hub.receive(request, on: number) }
-            changed.append(number)
         } catch {
             fail(number, .malformedRequest)
         }
-        return true
+    }
+
+    /// Passes a stream's waiting messages to the hub, until it holds enough of them again.
+    private func decodeWaiting(of number: Int) {
+        changed.append(number)
+        while !hub.holdsEnoughRequests(of: number), let message = streams[number]?.undecoded.popFirst() {
+            decode(message, on: number)
+        }
+        // An empty slice would keep its storage.
+        if streams[number]?.undecoded.isEmpty == true { streams[number]?.undecoded = [] }
     }
 
     /// Closes a watch stream that the client has cancelled.
@@ -232,7 +263,7 @@ final class WatchStreams<Connection: CallConnection> {
                 if case .refused(let reason, _) = answer, let stream = streams[request.stream], stream.call != nil {
                     self.report(.refused(reason, stream.client.origin))
                 }
-            case .permitted, .accessChanged, .published, .changes, .compacted: break
+            case .permitted, .accessChanged, .tenantsChanged, .published, .changes, .compacted: break
             }
             hub.receive(report, reserve: reserve)
         }
@@ -241,13 +272,16 @@ final class WatchStreams<Connection: CallConnection> {
 
     /// Does a limited amount of the pending work for all watches, and sends the resulting responses.
     func processPending() {
-        if hub.hasWork {
+        // With tenants, only the scheduled task continues waiting work. Otherwise each answer of the member and each
+        // completed write would begin another step, and the event loop would not get to its sockets.
+        if hub.hasWork, !(workIsScheduled && hub.hasTenants) {
             adjustPartSize()
-            hub.work(limit: Self.workLimit, reserve: reserve)
+            for number in hub.work(limit: Self.workLimit, reserve: reserve) { decodeWaiting(of: number) }
         }
         let failures: [(stream: Int, error: EtcdError)] = hub.takeFailures()
         for (number, error) in failures { fail(number, error) }
         submitFeedRequests()
+        reportSentEvents()
         var taken: [Int] = []
         let firstWithOutput: Int = changed.count
         hub.takeOutput { number, output in
@@ -272,6 +306,15 @@ final class WatchStreams<Connection: CallConnection> {
         for number in taken { hub.drained(number) }
         pauseReading()
         if hub.hasWork { scheduleWork(in: failures.isEmpty ? .zero : Self.pauseAfterFailures) }
+    }
+
+    private func reportSentEvents() {
+        if hub.sentEvents.isEmpty { return }
+        let now: NIODeadline = .now()
+        for sent in hub.sentEvents {
+            guard let stream = streams[sent.stream], stream.call != nil else { continue }
+            report(.sentEvents(sent, stream.client.origin, at: now))
+        }
     }
 
     private func adjustPartSize() {
@@ -349,7 +392,8 @@ final class WatchStreams<Connection: CallConnection> {
     private func pauseReading() {
         defer { changed.removeAll(keepingCapacity: true) }
         for number in changed {
-            guard let stream = streams[number], stream.isPaused == hub.takesRequests(number) else { continue }
+            guard let stream = streams[number] else { continue }
+            guard stream.isPaused == (hub.takesRequests(number) && stream.undecoded.isEmpty) else { continue }
             guard let call = stream.call, let connection = stream.connection else { continue }
             stream.isPaused.toggle()
             if stream.isPaused { connection.pauseReading(call.stream) } else { connection.resumeReading(call.stream) }
@@ -359,6 +403,12 @@ final class WatchStreams<Connection: CallConnection> {
     private func scheduleWork(in delay: TimeAmount) {
         guard !workIsScheduled else { return }
         workIsScheduled = true
+        guard hub.hasTenants else { return continueWork(in: delay) }
+        // The pause must begin after the writes to the sockets, which are queued as a task, or they would use it up.
+        eventLoop.assumeIsolated().execute { [weak self] in self?.continueWork(in: max(delay, Self.pauseBetweenTurns)) }
+    }
+
+    private func continueWork(in delay: TimeAmount) {
         eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in
             self?.workIsScheduled = false
             self?.processPending()

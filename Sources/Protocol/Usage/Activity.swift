@@ -13,6 +13,7 @@ package struct Activity: Sendable, Equatable {
         package var reads: Int
         package var writes: Int
         package var requestBytes: Int
+        /// The bytes of responses, including the events of watches.
         package var responseBytes: Int
 
         package init(reads: Int = 0, writes: Int = 0, requestBytes: Int = 0, responseBytes: Int = 0) {

@@ -14,6 +14,28 @@ import Testing
         return (response.status, try? JSON.parse(response.body))
     }
 
+    /// The values are put before the watches begin, and no other call returns them.
+    @Test func topCountsTheEventsOfBothKindsOfWatches() async throws {
+        try await RunningMember.with { member in
+            let size = 30_000
+            let value = ByteString(bytes: [UInt8](repeating: 1, count: size))
+            try await member.client.commit(Transaction().then([.put("/grpc/k", value), .put("/json/k", value)]))
+            for try await _ in try await member.client.watch(.prefix("/grpc/"), from: 1) { break }
+            let socket = try await HTTPSocket(port: member.server.options.clientPort)
+            try await socket.post("/v3/watch", #"{"create_request":{"key":"L2pzb24vaw==","start_revision":1}}"#)
+            _ = try await socket.wait { $0.contains("events") }
+            let json = try await member.json("top").array?.first?["activity"]
+            await socket.close()
+            let activity = try #require(json.flatMap(Activity.init))
+            for prefix in ["/grpc/", "/json/"] {
+                let bytes: Int = activity.prefixes[Array(prefix.utf8)]?.responseBytes ?? 0
+                #expect((size..<size + 1000).contains(bytes), "\(prefix)")
+            }
+            #expect(activity.clients[.init(address: "127.0.0.1", user: "")]?.responseBytes ?? 0 >= 2 * size)
+            #expect(activity.connections.values.count { $0.responseBytes >= size } == 2)
+        }
+    }
+
     @Test(arguments: RunningMember.kinds) func listsAndAddsUpLevels(kind: String) async throws {
         try await RunningMember.with(kind) { member in
             let odd: [ByteString] = [

@@ -10,8 +10,8 @@ struct Top: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "top", "Shows the busiest clients and prefixes of the last 5 to 10 seconds. For root, and for Martlet only.",
         """
-        On a terminal it repeats until Ctrl-C. It counts calls with one request, not watches and renewals of leases. \
-        Under load a member counts a sample of the small calls, and the first line says so.
+        On a terminal it repeats until Ctrl-C. It counts calls with one request and the bytes of watch events, but not \
+        renewals of leases. Under load a member counts a sample of the small ones, and the first line says so.
         """)
 
     @OptionGroup(visibility: .hidden) var globals: Globals

@@ -499,7 +499,8 @@ var targets: [Target] = [
         "InspectionTests", in: "Operations",
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletClientAPI", "MartletAuth", "MartletAdministration",
-            "MartletCommandSupport", "MartletClient", "martlet", "TestSupport", protobuf, nioCore, logging,
+            "MartletCommandSupport", "MartletClient", "MartletTenancy", "martlet", "TestSupport", protobuf, nioCore,
+            logging,
         ]),
     tests(
         "BackupTests", in: "Backup",

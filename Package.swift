@@ -281,7 +281,7 @@ var targets: [Target] = [
         [
             "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
             "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", "MartletTLSCore", protobuf, nioCore, nioPosix,
-            nioHTTP1, nioSSL, logging,
+            nioHTTP1, nioSSL, logging, "MartletTenancy",
         ]),
     layer(
         "MartletCommandSupport", at: "Sources/Commands/CommandSupport",
@@ -466,7 +466,7 @@ var targets: [Target] = [
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",
             "HTTPTestSupport", "TestSupport", crypto, cryptoExtras, protobuf, nioCore, nioPosix, nioEmbedded, nioHTTP1,
-            logging,
+            logging, "MartletTenancy", "MartletUsage",
         ]),
     tests(
         "MartletTests", in: "Commands",
@@ -493,7 +493,7 @@ var targets: [Target] = [
         "ToolTests", in: "Commands",
         [
             "Base", "MartletCommandSupport", "TestSupport", "HTTPTestSupport", arguments,
-            "MartletEtcdProto", "MartletUsage", "MartletClient", "MartletAdministration", protobuf,
+            "MartletEtcdProto", "MartletUsage", "MartletClient", "MartletAdministration", "MartletTenancy", protobuf,
         ]),
     tests(
         "InspectionTests", in: "Operations",

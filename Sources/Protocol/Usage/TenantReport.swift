@@ -3,6 +3,8 @@ package import MartletTenancy
 /// The report of `martletctl tenant list`: the tenants that one member knows, and what each of them uses.
 package struct TenantReport: Sendable, Equatable {
     package static let path: String = "/martlet/v1/tenants"
+    /// The share of its `maxBytes` from which a tenant counts as near its limit.
+    package static let nearLimit: Double = 0.8
 
     /// What one tenant uses. Rates are averages over the last few seconds.
     package struct Usage: Sendable, Equatable {

@@ -28,6 +28,8 @@ public enum AuthOperation: Sendable {
     /// Returns the client's encoded ``ClientIdentity`` if its credentials are current. The identity is anonymous while
     /// authentication is off.
     case identity
+    /// Returns the encoded ``VisibleTenants`` of the client from this member's own state, which needs no quorum.
+    case visibleTenants
     /// Returns the encoded ``Account`` against which the server checks a user's password. Clients never see it.
     case account([UInt8])
     /// Issues a token for a user whose password was correct. The response is an `AuthenticateResponse`.
@@ -85,7 +87,7 @@ extension AuthOperation {
         case .role(let name):
             if auth.user(identity.user)?.roles.contains(name) ?? false { return }
             try auth.checkAdministrator(identity)
-        case .identity: try auth.checkIdentity(identity)
+        case .identity, .visibleTenants: try auth.checkIdentity(identity)
         case .status, .account, .authenticate, .userName: break
         }
     }
@@ -94,7 +96,7 @@ extension AuthOperation {
     func answer(from auth: AuthStore, to out: inout [UInt8]) throws(EtcdError) {
         switch self {
         case .change, .authenticate: preconditionFailure("a change is not answered without a log entry")
-        case .administrator, .localAdministrator, .userName, .identity: break
+        case .administrator, .localAdministrator, .userName, .identity, .visibleTenants: break
         case .status:
             if auth.isEnabled { Wire.appendVarintField(2, 1, to: &out) }
             Wire.appendVarintField(3, auth.revision, to: &out)
@@ -120,7 +122,7 @@ extension AuthOperation {
     /// Whether the response to a client starts with the member's header.
     var hasHeader: Bool {
         switch self {
-        case .administrator, .localAdministrator, .userName, .identity, .account: false
+        case .administrator, .localAdministrator, .userName, .identity, .visibleTenants, .account: false
         default: true
         }
     }

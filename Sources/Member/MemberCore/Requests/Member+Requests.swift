@@ -134,6 +134,8 @@ extension Member {
         case .auth(.localAdministrator): answer(request.body, to: address, of: request.caller, until: deadline)
         case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
         case .auth(.identity): context.responses.answer(address, with: request.identity.encoded[...])
+        case .auth(.visibleTenants):
+            context.responses.answer(address, with: VisibleTenants(to: request.identity, context).encoded[...])
         case .auth: awaitReadIndex(request, address, deadline)
         case .watch, .cancel: preconditionFailure("handled before")
         }
@@ -310,7 +312,7 @@ extension ClientRequest.Body {
         switch self {
         case .range(let bytes), .rangeStream(let bytes): (try? RangeCommand(bytes))?.isSerializable == false
         case .txn(_, .linearizableRead), .lease, .downgrade, .memberList(true): true
-        case .auth(.localAdministrator): false
+        case .auth(.localAdministrator), .auth(.visibleTenants): false
         case .auth(let operation): if case .authenticate = operation { false } else { true }
         default: isChange
         }

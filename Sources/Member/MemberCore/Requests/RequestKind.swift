@@ -26,7 +26,7 @@ package enum RequestKind: Sendable, CaseIterable {
         case .probe(false), .cancel, .watch(.changes), .watch(.leave): self = .housekeeping
         case .probe(true): self = .readiness
         case .status, .auth(.localAdministrator): self = .status
-        case .rangePart: self = .serializableRange
+        case .rangePart, .auth(.visibleTenants): self = .serializableRange
         case .range(let bytes):
             self = Self.isSerializable(bytes) ? .serializableRange : isBounded ? .otherStaleRead : .data
         case .rangeStream(let bytes): self = Self.isSerializable(bytes) || isBounded ? .otherStaleRead : .data

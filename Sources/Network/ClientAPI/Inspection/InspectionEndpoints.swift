@@ -9,8 +9,8 @@ internal import NIOCore
 internal import NIOHTTP1
 internal import SwiftProtobuf
 
-/// Serves the endpoints that `martletctl du`, `martletctl top` and the web console call, with the caller's permissions.
-/// See docs/operating/inspect.md and console.md. Used on the service's event loop only.
+/// Serves the endpoints that `martletctl du`, `top` and `tenant` and the web console call, with the caller's
+/// permissions. See docs/operating/inspect.md and console.md. Used on the service's event loop only.
 struct InspectionEndpoints {
     /// The maximum number of concurrent key scans on each event loop.
     private static let scanLimit: Int = 8
@@ -22,7 +22,8 @@ struct InspectionEndpoints {
     let fetchPeerReports: Console.PeerReportFetcher?
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
-        request.path == KeyUsage.path || request.path == Activity.path || hasConsole && isOnlyForConsole(request)
+        request.path == KeyUsage.path || request.path == Activity.path || request.path == TenantReport.path
+            || hasConsole && isOnlyForConsole(request)
     }
 
     private static func isOnlyForConsole(_ request: HTTPRequest) -> Bool {
@@ -102,6 +103,7 @@ struct InspectionEndpoints {
                 if let error = answer.error { return end(.failure(error)) }
                 activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
             }
+        case TenantReport.path: service.reportTenants(for: credentials) { end($0.map(\.json)) }
         case ClusterOverview.path:
             ClusterOverview.make(for: credentials, of: origin, on: service, fetchPeerReports, end: end)
         default: scan(request, credentials, while: { channel()?.isActive ?? false }, end)

@@ -6,7 +6,7 @@ extension MetricsPage {
     func addReserve(to out: inout MetricsText) {
         let reserve: ReserveStatistics = member.reserve
         out.gauge(
-            "martlet_quota_reserve_bytes", "The reserve above the quota; 0 with --quota-policy=alarm.",
+            "martlet_quota_reserve_bytes", "The reserve above the quota; 0 while --quota-policy gives none.",
             Double(reserve.size))
         out.counter(
             "martlet_quota_refused_total", "Writes above the quota whose writer had no share of the reserve left.",

@@ -47,6 +47,7 @@ package struct MetricsPage: Sendable {
         addCalls(to: &out)
         addAdmission(to: &out)
         addReserve(to: &out)
+        addTenants(to: &out)
         addCallDurations(to: &out)
         addProcess(to: &out)
         return out.page

@@ -45,6 +45,8 @@ import Testing
         // Those of --quota-policy=reserve.
         "martlet_quota_reserve_bytes", "martlet_quota_refused_total", "martlet_quota_compactions_total",
         "martlet_quota_filling_prefix_bytes",
+        // Those of tenants, which `TenantInspectionTests` moves.
+        "martlet_tenants", "martlet_tenants_ignored",
         // Moments.
         "etcd_debugging_mvcc_slow_watcher_total", "etcd_mvcc_db_open_read_transactions",
         "etcd_server_proposals_pending", "etcd_server_snapshot_apply_in_progress_total", "martlet_disk_backlog_bytes",

@@ -105,8 +105,11 @@ extension KeyUsage {
 
     /// Computes the key usage through etcd's API, for members that cannot compute it themselves. This downloads all
     /// values.
-    package init(reading query: Query, at client: EtcdClient) async throws {
-        var keys: (key: Data, end: Data) = KeyRange.prefix(ByteString(bytes: query.prefix)).bounds()
+    /// - Parameter span: the keys to count, which must have the query's prefix; nil for all keys with that prefix.
+    package init(reading query: Query, within span: KeySpan? = nil, at client: EtcdClient) async throws {
+        var keys: (key: Data, end: Data) =
+            span.map { (Data($0.start.isEmpty ? [0] : $0.start), Data($0.end ?? [0])) }
+            ?? KeyRange.prefix(ByteString(bytes: query.prefix)).bounds()
         var counter = UsageCounter(query)
         var revision: Int64 = 0
         var limit = 32

@@ -3,7 +3,7 @@ package import Base
 /// The report of `martletctl du`: the number and size of the keys under a prefix, in total and for its largest parts.
 package struct KeyUsage: Sendable, Equatable {
     package static let path: String = "/martlet/v1/usage"
-    /// The gRPC method that serves the reports of both `martletctl du` and `martletctl top`.
+    /// The gRPC method that serves the reports of `martletctl du`, `top` and `tenant`.
     package static let method: String = "martlet.v1.Inspection/Get"
 
     /// The parameters of a usage report: which keys are counted, and how they are grouped into parts.
@@ -46,6 +46,18 @@ package struct KeyUsage: Sendable, Equatable {
     package var parts: [Part] = []
 
     package init() {}
+
+    /// Adds the report of other keys, and keeps the `limit` largest rows. The revision becomes the later of the two.
+    package mutating func add(_ other: KeyUsage, limit: Int) {
+        revision = max(revision, other.revision)
+        keys += other.keys
+        bytes += other.bytes
+        partCount += other.partCount
+        let all: [Part] = (parts + other.parts).sorted {
+            $0.bytes == $1.bytes ? $0.name.lexicographicallyPrecedes($1.name) : $0.bytes > $1.bytes
+        }
+        parts = Array(all.prefix(limit))
+    }
 
     /// The report as JSON. As in the gateway, keys are in Base64 and the revision is a string.
     package var json: JSON {

@@ -71,6 +71,31 @@ import Testing
         }
     }
 
+    @Test(arguments: RunningMember.kinds) func withoutAPrefixAUserSeesWhatItMayRead(kind: String) async throws {
+        try await RunningMember.with(kind) { member in
+            let keys: [ByteString] = [
+                "/ann/a/1", "/ann/a/2", "/ann/b", "/docs/1", "/inbox/1", "/motd", "/motd2", "/r/1", "/r/2", "/r/3",
+            ]
+            for key in keys { try await member.client.put(key, "v") }
+            try await member.enableAuthentication()
+            for grant in [
+                "read /docs/ --prefix", "read /ann/a/ --prefix", "write /inbox/ --prefix", "read /motd",
+                "read /r/1 /r/3",
+            ] {
+                try await member.ctl("--user root:rootword role grant-permission own " + grant).succeeded()
+            }
+            let usage = try #require(KeyUsage(try await member.json("--user ann:annword du")))
+            let names = usage.parts.map { String(decoding: $0.name, as: UTF8.self) }
+            #expect(names == ["/ann/a/", "/docs/1", "/ann/b", "/motd", "/r/1", "/r/2"])
+            #expect(usage.keys == 7 && usage.bytes == 49 && usage.partCount == 6)
+            let text = try await member.ctl("--user ann:annword du --limit 2").succeeded()
+            #expect(text.contains("(4 more)") && text.contains("(all that you may read)"))
+            #expect(try await member.ctl("--user ann:annword du /").errorText.contains("permission denied"))
+            try await member.ctl("--user root:rootword user revoke-role ann own").succeeded()
+            #expect(try await member.ctl("--user ann:annword du").errorText.contains("permission denied"))
+        }
+    }
+
     /// `listsAndAddsUpLevels` has the same members without the API.
     @Test(arguments: [("etcd 3.5", true), ("martlet", false)])
     func doctorNamesAMemberThatServesV2(kind: String, serves: Bool) async throws {
@@ -111,7 +136,9 @@ import Testing
     @Test func withoutTheGatewayThereAreNoEndpoints() async throws {
         try await RunningMember.with(arguments: ["--enable-grpc-gateway=false"]) { member in
             try await member.client.put("a", "1")
-            for path in [KeyUsage.path, Activity.path] { #expect(try await get(path, member).0 == 404) }
+            for path in [KeyUsage.path, Activity.path, TenantReport.path] {
+                #expect(try await get(path, member).0 == 404)
+            }
             #expect(try await member.json("du")["keys"]?.unsigned == 1)
         }
     }
@@ -203,6 +230,13 @@ import Testing
                     ])
             ctl.security?.client = try await authority.issue("other", commonName: "other")
             for command in ["top", "du"] { #expect(try await ctl.run([command]).status == 1) }
+            var asRoot = ctl
+            asRoot.security?.client = root
+            for line in [
+                "user add other --no-password", "role add other", "role grant-permission other read a --prefix",
+                "user grant-role other other",
+            ] { try await asRoot.run(line.split(separator: " ").map(String.init)).succeeded() }
+            #expect(try await ctl.run(["du"]).succeeded().contains(/1 +\(all that you may read\)/))
             // openssl leaves out the empty name of the subject `/CN=/O=monitor`.
             ctl.security?.client = try await authority.issue("nameless", commonName: "/O=monitor")
             for line in ["member list", "endpoint status", "alarm list", "lease grant 60", "lease list"] {

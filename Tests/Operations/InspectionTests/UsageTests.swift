@@ -36,6 +36,28 @@ import Testing
         #expect(try KeyUsage.Query(parsing: query.text[...]) == query)
     }
 
+    @Test(arguments: 1...50 as ClosedRange<UInt64>) func spansCoverEachPermittedKeyOnce(seed: UInt64) {
+        var random = SeededGenerator(seed: seed)
+        let letters: [UInt8] = [0, 1, 2, 0xFF]
+        let short: [[UInt8]] = letters.flatMap { first in [[first]] + letters.map { [first, $0] } }
+        let permissions: [(key: [UInt8], end: [UInt8])] = (0..<5).map { _ in
+            let key: [UInt8] = short[random.next(below: short.count)]
+            let ends: [[UInt8]] = [[], KeyListing.end(of: key) ?? [0], short[random.next(below: short.count)]]
+            return (key, ends[random.next(below: ends.count)])
+        }
+        func has(_ span: KeySpan, _ key: [UInt8]) -> Bool {
+            !key.lexicographicallyPrecedes(span.start) && (span.end.map { key.lexicographicallyPrecedes($0) } ?? true)
+        }
+        let given: [KeySpan] = permissions.map { KeySpan(key: $0.key, rangeEnd: $0.end) }
+        let spans: [KeySpan] = KeySpan.withoutOverlaps(given)
+        for key in short + short.map({ $0 + [0] }) {
+            let holders: [KeySpan] = spans.filter { has($0, key) }
+            #expect(holders.count == (given.contains { has($0, key) } ? 1 : 0), "\(key)")
+            #expect(holders.allSatisfy { key.starts(with: $0.commonPrefix) }, "\(key)")
+            for span in spans where span.isPrefix { #expect(has(span, key) == key.starts(with: span.start)) }
+        }
+    }
+
     @Test func takesEscapesInEitherCase() throws {
         #expect(try KeyUsage.Query(parsing: "prefix=%2F%c3%A9").prefix == [0x2F, 0xC3, 0xA9])
     }

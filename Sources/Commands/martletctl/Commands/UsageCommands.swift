@@ -42,6 +42,7 @@ struct Du: ClientCommand {
           martletctl du /registry/ --depth 2
 
         It counts keys and their current values, not their history. Martlet adds them up itself; etcd sends them all.
+        Without a prefix it counts all keys that the user may read.
         """)
     /// The time that a member gets to read all values, unless `--command-timeout` is given. A second is added for every
     /// `slowBytesPerSecond` bytes of its database.
@@ -65,7 +66,19 @@ struct Du: ClientCommand {
         guard KeyUsage.Query.depths.contains(query.depth), KeyUsage.Query.limits.contains(query.limit) else {
             throw CommandFailure(.arguments, "--depth must be from 1 to 64, and --limit from 1 to 1000")
         }
-        let usage: KeyUsage = try await usage(query, session)
+        let usage: KeyUsage
+        let total: String
+        do {
+            usage = try await self.usage(query, session)
+            total = "(all at revision \(usage.revision))"
+        } catch let refusal as ClientError where refusal.code == .permissionDenied && operands.isEmpty {
+            guard let spans = try await session.client.readableSpans(as: try session.settings) else {
+                throw CommandFailure(.failed, "\(refusal): name a prefix that the user may read")
+            }
+            if spans.isEmpty { throw refusal }
+            usage = try await self.usage(of: spans, query, session)
+            total = "(all that you may read)"
+        }
         func row(_ bytes: Int, _ keys: Int, _ name: String) -> [String] {
             [ByteCount.text(Int64(bytes)), "\(keys)", name]
         }
@@ -78,9 +91,25 @@ struct Du: ClientCommand {
                     usage.parts.reduce(usage.bytes) { $0 - $1.bytes }, usage.parts.reduce(usage.keys) { $0 - $1.keys },
                     "(\(usage.partCount - usage.parts.count) more)"))
         }
-        rows.append(row(usage.bytes, usage.keys, "(all at revision \(usage.revision))"))
+        rows.append(row(usage.bytes, usage.keys, total))
         let table: Table = Table(["Size", "Keys", "Prefix"], rows)
         try session.printer.show(nil, json: usage.json, table: table) { $0.bytes += table.columns.utf8 }
+    }
+
+    /// Adds up the usage of several spans of keys. Each is read at a revision of its own.
+    private func usage(of spans: [KeySpan], _ query: KeyUsage.Query, _ session: Session) async throws -> KeyUsage {
+        var sum: KeyUsage = KeyUsage()
+        for span in spans {
+            var query: KeyUsage.Query = query
+            query.prefix = span.commonPrefix
+            // A member adds up only whole prefixes.
+            let part: KeyUsage =
+                span.isPrefix
+                ? try await usage(query, session)
+                : try await KeyUsage(reading: query, within: span, at: try session.client)
+            sum.add(part, limit: query.limit)
+        }
+        return sum
     }
 
     /// Asks each endpoint in turn to add up the sizes of the keys. If none can, this process reads the keys and adds

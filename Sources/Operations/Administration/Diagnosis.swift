@@ -36,7 +36,7 @@ extension Examination {
     package func findings(at now: Int) -> [Finding] {
         let found: [Finding] =
             quorum + agreement + subjects.flatMap(findings(of:)) + compaction(at: now) + releases
-            + quotaPolicy + priorities + subjects.compactMap(v2API(of:)) + authentication
+            + quotaPolicy + tenantFindings + priorities + subjects.compactMap(v2API(of:)) + authentication
             + certificates.compactMap { expiry(of: $0, at: now) }
         return Finding.Severity.allCases.flatMap { severity in found.filter { $0.severity == severity } }
     }
@@ -236,9 +236,10 @@ extension Examination {
         ]
     }
 
-    /// The finding about members that run without `--quota-policy=reserve`. One such member is enough to raise the
-    /// NOSPACE alarm for the whole cluster when it reaches its quota.
+    /// The finding about members that run without a reserve. One such member is enough to raise the NOSPACE alarm for
+    /// the whole cluster when it reaches its quota. With tenants the reserve is the default, and their rules apply.
     private var quotaPolicy: [Finding] {
+        if enforcesTenants { return [] }
         let reserves: [(name: String, bytes: Double)] = subjects.compactMap { subject in
             guard subject.metrics?["etcd_server_quota_backend_bytes"] != 0 else { return nil }
             return subject.metrics?["martlet_quota_reserve_bytes"].map { (subject.name, $0) }

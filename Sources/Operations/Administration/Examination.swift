@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 package import MartletClient
 package import MartletEtcdProto
+internal import MartletTenancy
 internal import SwiftProtobuf
 
 /// The status, metrics and certificates of a cluster's members, collected for `martletctl doctor` without changing
@@ -53,6 +54,8 @@ package struct Examination: Sendable {
     package var views: [View] = []
     /// Whether the store has the key with which kube-apiserver times its compactions, whatever its prefix is.
     package var holdsKubernetes: Bool = false
+    /// Whether the store has a key that is meant to define a tenant. Members that know tenants report them themselves.
+    package var holdsTenantDefinitions: Bool = false
 
     package init() {}
 
@@ -101,6 +104,10 @@ package struct Examination: Sendable {
         }
         if let reader = first.first(where: { one in views.contains { $0.endpoint == one.endpoint && $0.serves } }) {
             holdsKubernetes = (try? await reader.client?.range((Data("compact_rev_key".utf8), Data())))?.count == 1
+            let definitions: Etcdserverpb_RangeResponse? = try? await reader.client?.range(
+                (Data(Tenant.definitionsPrefix), Data(Tenant.definitionsEnd))
+            ) { $0.countOnly = true }
+            holdsTenantDefinitions = definitions?.count ?? 0 > 0
         }
         await readCertificates(
             at: members.isEmpty ? endpoints.map { [$0] } : members.map { $0.clientUrls + $0.peerUrls }, settings)

@@ -20,9 +20,16 @@ package struct MetricSamples: Sendable {
     func all(_ name: String) -> [Double] { values.filter { $0.key.hasPrefix(name + "{") }.map(\.value).sorted() }
 
     /// Returns the value of `label` for a metric that has one sample, with that label only.
-    func label(_ label: String, of name: String) -> String? {
+    func label(_ label: String, of name: String) -> String? { values(by: label, of: name).keys.first }
+
+    /// Returns the samples of a metric that has only the label `label`, by the value of that label.
+    func values(by label: String, of name: String) -> [String: Double] {
         let start: String = "\(name){\(label)=\""
-        return values.keys.first { $0.hasPrefix(start) }.map { String($0.dropFirst(start.count).dropLast(2)) }
+        var found: [String: Double] = [:]
+        for (sample, value) in values where sample.hasPrefix(start) {
+            found[String(sample.dropFirst(start.count).dropLast(2))] = value
+        }
+        return found
     }
 
     /// Whether the page comes from a member that has a leader, and whose cluster does not include `member`.

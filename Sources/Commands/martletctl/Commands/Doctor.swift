@@ -9,9 +9,9 @@ struct Doctor: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "doctor", "Examines all members, and prints what is wrong and what to do. Changes nothing.",
         """
-        It checks quorum, alarms, lag, quota, compaction, disks, clocks, certificates and releases, and that the \
-        members have the same data and users, which needs the user root. The exit code is 1 after an error or a \
-        warning, and a check that could not run is a warning.
+        It checks quorum, alarms, lag, quota, compaction, disks, clocks, certificates, releases and tenants, and \
+        that the members have the same data and users, which needs the user root. The exit code is 1 after an error \
+        or a warning, and a check that could not run is a warning.
         """)
 
     @OptionGroup(visibility: .hidden) var globals: Globals

@@ -40,3 +40,33 @@ tests:
           - {labels: '{alertname="MartletDatabaseDamaged",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletCertificateExpires",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletCertificateExpiresSoon",severity="warning"}', value: 1}
+  - name: a tenant near its limit fires once for all members, and one with room or without a limit does not
+    interval: 1m
+    input_series:
+      - {series: 'martlet_tenant_bytes{job="m",instance="a",pod="m-0",tenant="ci"}', values: "91+0x10"}
+      - {series: 'martlet_tenant_max_bytes{job="m",instance="a",pod="m-0",tenant="ci"}', values: "100+0x10"}
+      - {series: 'martlet_tenant_bytes{job="m",instance="b",pod="m-1",tenant="ci"}', values: "92+0x10"}
+      - {series: 'martlet_tenant_max_bytes{job="m",instance="b",pod="m-1",tenant="ci"}', values: "100+0x10"}
+      - {series: 'martlet_tenant_bytes{job="m",instance="a",pod="m-0",tenant="shop"}', values: "90+0x10"}
+      - {series: 'martlet_tenant_max_bytes{job="m",instance="a",pod="m-0",tenant="shop"}', values: "100+0x10"}
+      - {series: 'martlet_tenant_bytes{job="m",instance="a",pod="m-0",tenant="free"}', values: "1000000+0x10"}
+      - {series: 'martlet_tenants_ignored{job="m",instance="a",pod="m-0"}', values: "0+0x10"}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 6m
+        expr: count by (alertname, tenant) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="MartletTenantNearItsLimit",tenant="ci"}', value: 1}]
+  - name: an ignored definition fires once for all members, until it is corrected
+    interval: 1m
+    input_series:
+      - {series: 'martlet_tenants_ignored{job="m",instance="a"}', values: "1+0x6 0 0"}
+      - {series: 'martlet_tenants_ignored{job="m",instance="b"}', values: "1+0x6 0 0"}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: *firing
+        exp_samples: [{labels: '{alertname="MartletTenantDefinitionIgnored",severity="warning"}', value: 1}]
+      - eval_time: 8m
+        expr: *firing
+        exp_samples: []

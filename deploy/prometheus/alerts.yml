@@ -136,7 +136,7 @@ groups:
           summary: Over 90 % of the quota are in use; at 100 % no puts are accepted.
           description: Compact the history of {{ $labels.instance }}, delete keys, or raise --quota-backend-bytes.
       - alert: MartletPrefixFillsTheStore
-        # This and the next two need --quota-policy=reserve.
+        # This and the next two need a reserve: --quota-policy=reserve, or tenants.
         expr: >-
           martlet_quota_filling_prefix_bytes > 0 and ignoring (prefix)
           etcd_mvcc_db_total_size_in_use_in_bytes / etcd_server_quota_backend_bytes > 0.85
@@ -161,6 +161,23 @@ groups:
           description: >-
             Leases, updates and deletes go on. The log of {{ $labels.instance }} and `martletctl doctor` name the
             prefix. If a runaway writes there, stop it and delete its keys. Otherwise raise --quota-backend-bytes.
+      - alert: MartletTenantNearItsLimit
+        # All members report the same size, so the rule fires once for each tenant.
+        expr: max without (instance, pod) (martlet_tenant_bytes / martlet_tenant_max_bytes) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A tenant uses over 90 % of its space; at 100 % its growing writes are refused.
+          description: >-
+            Delete keys of {{ $labels.tenant }}, or raise its limit with
+            `martletctl tenant update {{ $labels.tenant }} --max-bytes=SIZE`.
+      - alert: MartletTenantDefinitionIgnored
+        expr: max without (instance, pod) (martlet_tenants_ignored) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A tenant's definition is ignored, so its limits do not hold.
+          description: Run `martletctl tenant list` as root for its key and the reason, and correct or delete it.
       - alert: MartletFilesNearlyUsed
         expr: os_fd_used / os_fd_limit > 0.8
         for: 5m

@@ -36,6 +36,7 @@ import Testing
             // These exist only with TLS, and after an alarm.
             .subtracting(["martlet_tls_certificate_expiry_timestamp_seconds", "etcd_debugging_server_alarms"])
         try await ClusterUnderTest.with([martlet, martlet, martlet], arguments: ["--metrics=extensive"]) { cluster in
+            try await cluster.put("__martlet/tenants/a", #"{"prefix":"a","max_bytes":1000}"#, at: 0)
             try await cluster.put("a", "b", at: 0)
             // Failures to reach a member are counted for each member that failed.
             await cluster.crash(2)

@@ -144,6 +144,12 @@ static const struct {
     {"style/views.css", (Text){
 #embed "Web/style/views.css" suffix(, 0)
     }},
+    {"tenants/table.js", (Text){
+#embed "Web/tenants/table.js" suffix(, 0)
+    }},
+    {"tenants/view.js", (Text){
+#embed "Web/tenants/view.js" suffix(, 0)
+    }},
     {"users/forms.js", (Text){
 #embed "Web/users/forms.js" suffix(, 0)
     }},

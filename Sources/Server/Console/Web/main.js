@@ -11,6 +11,7 @@ import { button } from "./common/widgets.js";
 import { keysView } from "./keys/view.js";
 import { leasesView } from "./leases/view.js";
 import { installShortcuts, showShortcuts } from "./shortcuts.js";
+import { tenantsView } from "./tenants/view.js";
 import { usersView } from "./users/view.js";
 
 /** @type {{ name: string, title: string, view: View }[]} */
@@ -19,6 +20,7 @@ const views = [
   { name: "keys", title: "Keys", view: keysView },
   { name: "leases", title: "Leases", view: leasesView },
   { name: "users", title: "Users", view: usersView },
+  { name: "tenants", title: "Tenants", view: tenantsView },
 ];
 
 /** @type {{ name: string, user: string | null, end: AbortController, show: (route: Route) => void } | null} */

@@ -3,7 +3,7 @@ import { h } from "./common/dom.js";
 import { table } from "./common/widgets.js";
 
 const help = [
-  ["1 2 3 4", "Cluster, keys, leases, users"],
+  ["1 2 3 4 5", "Cluster, keys, leases, users, tenants"],
   ["/", "Search or filter"],
   ["↑ ↓ ← → ⏎", "Move in the tree, close and open a level, show a key"],
   ["n e d h", "New key, edit, delete, history"],

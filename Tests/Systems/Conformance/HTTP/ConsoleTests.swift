@@ -6,6 +6,7 @@ import Testing
 
 @Suite(.serialized, .needsOwnProcess) struct ConsoleKeyTests {
     @Test func keys() async throws { try await run("test_keys") }
+    @Test func tenants() async throws { try await run("test_tenants") }
     @Test func parsersAndFormats() async throws { try await run("test_properties") }
 }
 

@@ -303,7 +303,7 @@ var targets: [Target] = [
             "MartletStreams", "MartletBackupFormat", "MartletBackupStores", "MartletBackupRestoring",
             "MartletBackupRecording",
             "MartletCommandSupport", protobuf, algorithms, nioCore, nioPosix, logging, arguments,
-            "MartletUsage", "MartletAdministration", "CMartletProcess", signals,
+            "MartletUsage", "MartletAdministration", "CMartletProcess", signals, "MartletTenancy",
         ], path: "Sources/Commands/martletctl", swiftSettings: strict),
     .executableTarget(
         name: "leader-election", dependencies: ["MartletClient", "MartletServer", logging],

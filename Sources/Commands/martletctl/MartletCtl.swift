@@ -33,7 +33,9 @@ internal import NIOCore
                     MemberCommands.self, EndpointCommands.self, SnapshotCommands.self, Defrag.self, AlarmCommands.self,
                     MoveLeader.self, DowngradeCommands.self, BackupCommands.self, KubernetesCommands.self,
                 ]),
-            CommandGroup(name: "Access", subcommands: [AuthCommands.self, UserCommands.self, RoleCommands.self]),
+            CommandGroup(
+                name: "Access",
+                subcommands: [AuthCommands.self, UserCommands.self, RoleCommands.self, TenantCommands.self]),
             CommandGroup(
                 name: "Other",
                 subcommands: [MakeMirror.self, CheckCommands.self, PrintVersion.self, Completion.self, Options.self]),
@@ -112,7 +114,8 @@ extension CommandFailure {
             self.init(
                 code,
                 "\(error)\nIf `alarm list` shows NOSPACE, delete keys and run `compaction`; etcd also needs `defrag` and "
-                    + "`alarm disarm`. If it does not, the member's disk is full. After a restore, run `alarm disarm`.")
+                    + "`alarm disarm`. If it does not, the member's disk is full, or a tenant is at its limit: see "
+                    + "`tenant list`. After a restore, run `alarm disarm`.")
         default: self.init(code, "\(error)")
         }
     }

@@ -35,7 +35,7 @@ package struct AccessRules: Equatable, Sendable {
         users = try await Self.read(userList.users) { name in
             let user: Etcdserverpb_AuthUserGetResponse = try await client.call(
                 "Auth/UserGet", Etcdserverpb_AuthUserGetRequest.with { $0.name = name }, as: .retryable)
-            return user.roles.map { Array($0.utf8) }
+            return Set(user.roles.map { Array($0.utf8) })
         }
         let roleList: Etcdserverpb_AuthRoleListResponse = try await client.call(
             "Auth/RoleList", Etcdserverpb_AuthRoleListRequest(), as: .retryable)
@@ -43,25 +43,24 @@ package struct AccessRules: Equatable, Sendable {
         roles = try await Self.read(roleList.roles.filter { $0 != "root" }) { name in
             let role: Etcdserverpb_AuthRoleGetResponse = try await client.call(
                 "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = name }, as: .retryable)
-            return try role.perm.map { try $0.serializedBytes() }
+            return Set(try role.perm.map { try $0.serializedBytes() })
         }
     }
 
-    private static func read(_ names: [String], _ get: @escaping @Sendable (String) async throws -> [[UInt8]])
-        async throws -> [[UInt8]: Set<[UInt8]>]
+    /// Calls `get` for each user or role, several at a time, and returns the results by the bytes of the names.
+    static func read<Item: Sendable>(_ names: [String], _ get: @escaping @Sendable (String) async throws -> Item)
+        async throws -> [[UInt8]: Item]
     {
-        try await withThrowingTaskGroup(of: (name: String, items: [[UInt8]]).self) { group in
-            var found: [[UInt8]: Set<[UInt8]>] = [:]
+        try await withThrowingTaskGroup(of: (name: String, item: Item).self) { group in
+            var found: [[UInt8]: Item] = [:]
             for (index, name) in names.enumerated() {
-                if index >= maxInFlight, let done = try await group.next() {
-                    found[Array(done.name.utf8)] = Set(done.items)
-                }
+                if index >= maxInFlight, let done = try await group.next() { found[Array(done.name.utf8)] = done.item }
                 group.addTask {
-                    let items: [[UInt8]] = try await get(name)
-                    return (name, items)
+                    let item: Item = try await get(name)
+                    return (name, item)
                 }
             }
-            for try await done in group { found[Array(done.name.utf8)] = Set(done.items) }
+            for try await done in group { found[Array(done.name.utf8)] = done.item }
             return found
         }
     }

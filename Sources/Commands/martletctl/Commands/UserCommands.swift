@@ -83,28 +83,15 @@ struct UserCommands: ParsableCommand {
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
-        @Option(help: "With false, reads the password from standard input without asking.") var interactive: Switch =
-            true
-        @Option(help: "The password; NAME may then hold a colon.") var newUserPassword: String = ""
-        @Flag(help: "For a user whom a certificate names.") var noPassword: Bool = false
+        @OptionGroup var newUser: NewUserOptions
 
         func run(_ session: Session) async throws {
+            let (name, given): (String, String?) = try newUser.parse(
+                try operands.only("user add command requires user name as its argument"))
             var request: Etcdserverpb_AuthUserAddRequest = Etcdserverpb_AuthUserAddRequest()
-            request.name = try operands.only("user add command requires user name as its argument")
-            request.options.noPassword = noPassword
-            if !noPassword, newUserPassword.isEmpty {
-                let (name, given): (String, String?) = request.name.splitAtColon
-                guard given == nil || !name.isEmpty else {
-                    throw CommandFailure(.arguments, "empty user name is not allowed")
-                }
-                guard given != "" else {
-                    throw CommandFailure(.arguments, "empty password; use --no-password for a user without one")
-                }
-                request.name = name
-                request.password = try given ?? newPassword(of: name, asking: interactive.isOn)
-            } else if !noPassword {
-                request.password = newUserPassword
-            }
+            request.name = name
+            request.options.noPassword = newUser.noPassword
+            request.password = try newUser.password(of: name, given: given) ?? ""
             let response: Etcdserverpb_AuthUserAddResponse = try await session.call(
                 "Auth/UserAdd", request, as: .change)
             try session.printer.confirm(response, response.header, "User \(request.name) created")
@@ -223,29 +210,4 @@ struct UserCommands: ParsableCommand {
                 response, response.header, "Role \(operands[1]) is revoked from user \(operands[0])")
         }
     }
-}
-
-private func newPassword(of name: String, asking: Bool) throws -> String {
-    guard asking else { return try passwordOnInput() }
-    let password: String = try StandardInput.password("Password of \(name): ")
-    guard !password.isEmpty else { throw CommandFailure(.arguments, "empty password") }
-    guard
-        try StandardInput.password("Type password of \(name) again for confirmation: ").utf8.elementsEqual(
-            password.utf8)
-    else {
-        throw CommandFailure(.arguments, "given passwords are different")
-    }
-    return password
-}
-
-/// Reads a password from the first line of standard input. Surrounding white space is trimmed, as it is at the prompt.
-private func passwordOnInput() throws -> String {
-    let line: ArraySlice<UInt8> = (StandardInput.line(mayBeOpen: true) ?? []).trimmingPrefix("\u{FEFF}".utf8)
-    guard let password = String(validating: line, as: UTF8.self)?.trimmingWhitespace, !line.contains(0) else {
-        throw CommandFailure(.arguments, "the password on standard input is not UTF-8 text")
-    }
-    guard !password.isEmpty else {
-        throw CommandFailure(.arguments, "empty password: the first line of standard input has none")
-    }
-    return password
 }

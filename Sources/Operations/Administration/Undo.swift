@@ -2,6 +2,7 @@ internal import Base
 package import FoundationEssentials
 package import MartletClient
 package import MartletEtcdProto
+internal import MartletTenancy
 internal import SwiftProtobuf
 
 /// Reverts the changes of one revision by making new writes. An initializer makes the plan, and `apply` carries it out.
@@ -12,7 +13,8 @@ package struct Undo: Sendable {
     package enum Action: String, Sendable, CaseIterable {
         /// The key gets its earlier value and lease back.
         case restore
-        /// The key is deleted, because the undone revision created it.
+        /// The key is deleted, because the undone revision created it, or because an exact put-back finds it later
+        /// than the backup.
         case delete
         /// The key is already as it was before the undone revision.
         case unchanged
@@ -25,6 +27,8 @@ package struct Undo: Sendable {
         case notInBackup = "not_in_backup"
         /// The value fits into a put, but not into a transaction.
         case tooLarge = "too_large"
+        /// The key is a tenant's definition, and the operator has not asked to change those.
+        case tenantDefinition = "tenant_definition"
 
         package var isChange: Bool { self == .restore || self == .delete }
         /// Whether the key should have been reverted, but is not.
@@ -37,9 +41,12 @@ package struct Undo: Sendable {
         /// Whether the key exists while the plan is made.
         package fileprivate(set) var exists: Bool = false
         /// The `modRevision` that the key must still have for the undo to change it; 0 if the key must be absent.
+        /// After the change it is the one that the undo has left.
         fileprivate var expected: Int64
         fileprivate var value: Data = Data()
         fileprivate var lease: Int64 = 0
+        /// Whether restoring the key adds to the size of the live keys and values.
+        fileprivate var grows: Bool = false
 
         package var overwrites: Bool { action == .restore && exists }
     }
@@ -64,13 +71,16 @@ package struct Undo: Sendable {
     /// The number of keys per page when the cluster's keys are listed.
     private static let listedKeys: Int64 = 10_000
 
-    /// The plan: one step for each key, sorted by key.
+    /// The plan: one step for each key, sorted by key. An exact put-back appends the keys that were created while it
+    /// ran.
     package private(set) var steps: [Step] = []
-    /// The revisions of the transactions that ``apply()`` has committed.
+    /// The revisions of the transactions that ``apply(isWaiting:)`` has committed.
     package private(set) var revisions: [Int64] = []
-    /// The deletions that ``apply()`` has made.
+    /// The deletions that ``apply(isWaiting:)`` has made to undo a revision.
     package private(set) var deletions: [Deletion] = []
     private let client: EtcdClient
+    /// The key range that an exact put-back makes what it was; nil for any other undo.
+    private var exactRange: (key: Data, end: Data)?
     /// The revision that is undone, or 0 when keys are restored from a backup.
     private var undone: Int64 = 0
     /// The deletions of earlier undos, by the checksums of their keys.
@@ -82,14 +92,18 @@ package struct Undo: Sendable {
     /// refuses that many.
     private var batch: Int = 128
 
+    /// Whether the plan also deletes the keys that a backup lacks.
+    package var isExact: Bool { exactRange != nil }
+
     /// Plans the undo of `revision` within `keys`, and changes nothing.
     /// - Parameters:
     ///   - dropsLeases: whether a key whose lease is gone is restored without one.
     ///   - restoresDeletedAgain: whether a key is restored even if it was created and deleted again since.
+    ///   - changesTenants: whether the definitions of tenants are reverted like other keys.
     ///   - earlierDeletions: the deletions by earlier undos, which look like deliberate deletions in the history.
     package init(
         of revision: Int64, in keys: KeyRange, dropsLeases: Bool, restoresDeletedAgain: Bool = false,
-        earlierDeletions: [Deletion] = [], at client: EtcdClient
+        changesTenants: Bool = false, earlierDeletions: [Deletion] = [], at client: EtcdClient
     ) async throws {
         self.client = client
         self.earlierDeletions = Dictionary(grouping: earlierDeletions, by: \.keyChecksum)
@@ -110,6 +124,7 @@ package struct Undo: Sendable {
             _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
             keepLastOfEachKey()
             try await plan(revision, current, dropsLeases: dropsLeases)
+            if !changesTenants { leaveTenantDefinitions() }
             if !restoresDeletedAgain { searched = (keys, revision) }
             try await leaveKeysDeletedAgain()
         } catch is PastChanges.Compacted {
@@ -120,11 +135,17 @@ package struct Undo: Sendable {
     }
 
     /// Plans to give keys the values and leases that they have in a backup, whatever they hold now.
-    /// - Parameter entries: all keys that the backup has in the range `keys`, sorted by key.
+    /// - Parameters:
+    ///   - entries: all keys that the backup has in the range `keys`, sorted by key.
+    ///   - isExact: whether the other keys of the range are deleted. So is the present value of a key whose lease in
+    ///     the backup has ended. No lease is granted or revoked, because one may also hold keys outside the range.
+    ///   - changesTenants: whether the definitions of tenants are restored like other keys.
     package init(
-        restoring entries: [Mvccpb_KeyValue], of keys: (key: Data, end: Data), dropsLeases: Bool, at client: EtcdClient
+        restoring entries: [Mvccpb_KeyValue], of keys: (key: Data, end: Data), isExact: Bool = false, dropsLeases: Bool,
+        changesTenants: Bool = false, at client: EtcdClient
     ) async throws {
         self.client = client
+        exactRange = isExact ? keys : nil
         steps = entries.map { Step(key: $0.key, expected: 0) }
         var start = 0
         var isAlive: [Int64: Bool] = [0: true]
@@ -137,24 +158,46 @@ package struct Undo: Sendable {
             }
             start = indices.upperBound
         }
-        try await addKeysBesideBackup(in: keys)
+        steps += try await list(keys).unplanned.map { step in
+            var step: Step = step
+            step.action = isExact ? .delete : .notInBackup
+            return step
+        }
+        steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
+        if !changesTenants { leaveTenantDefinitions() }
     }
 
-    private mutating func addKeysBesideBackup(in keys: (key: Data, end: Data)) async throws {
-        let known: Set<Data> = Set(steps.map(\.key))
+    /// Lists the cluster's keys in a range, and matches them with the steps, which must be sorted.
+    /// - Returns: the present `modRevision` of each step's key, which is 0 if the key is absent; and a new step with
+    ///   the action `changedSince` for each key that has none.
+    private func list(_ keys: (key: Data, end: Data)) async throws -> (modRevisions: [Int64], unplanned: [Step]) {
+        var modRevisions: [Int64] = Array(repeating: 0, count: steps.count)
+        var unplanned: [Step] = []
+        var index: Int = 0
         var rest: (key: Data, end: Data) = keys
         while true {
             let page: Etcdserverpb_RangeResponse = try await client.range(rest) {
                 $0.keysOnly = true
                 $0.limit = Self.listedKeys
             }
-            steps += page.kvs.filter { !known.contains($0.key) }.map {
-                Step(key: $0.key, action: .notInBackup, exists: true, expected: $0.modRevision)
+            for row in page.kvs {
+                while index < steps.count, steps[index].key.lexicographicallyPrecedes(row.key) { index += 1 }
+                if index < steps.count, steps[index].key == row.key {
+                    modRevisions[index] = row.modRevision
+                    index += 1
+                } else {
+                    unplanned.append(Step(key: row.key, action: .changedSince, exists: true, expected: row.modRevision))
+                }
             }
-            guard page.more, let last = page.kvs.last else { break }
+            guard page.more, let last = page.kvs.last else { return (modRevisions, unplanned) }
             rest.key = last.key + [0]
         }
-        steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
+    }
+
+    private mutating func leaveTenantDefinitions() {
+        for index in steps.indices where Tenant.isDefinition(steps[index].key) {
+            if steps[index].action.isChange || steps[index].action.isFailure { steps[index].action = .tenantDefinition }
+        }
     }
 
     /// Excludes from the plan the keys that were created and deleted again after the undone revision. Such a key looks
@@ -232,13 +275,14 @@ package struct Undo: Sendable {
         steps[index].value = wanted?.value ?? Data()
         steps[index].lease = isLost ? 0 : lease
         steps[index].exists = now != nil
+        steps[index].grows = steps[index].value.count > now?.value.count ?? -1
         steps[index].action =
             if wanted?.value == now?.value, steps[index].lease == now?.lease ?? 0 {
                 .unchanged
             } else if now?.modRevision ?? 0 != steps[index].expected {
                 .changedSince
             } else if isLost, !dropsLeases {
-                .leaseGone
+                isExact && now != nil ? .delete : .leaseGone
             } else {
                 wanted == nil ? .delete : .restore
             }
@@ -276,33 +320,60 @@ package struct Undo: Sendable {
 extension Undo {
     /// Makes the planned writes, in one transaction if they fit. If a key cannot be reverted, the `action` of its step
     /// is changed to say why.
-    package mutating func apply() async throws {
+    /// - Parameter isWaiting: called from time to time while a working cluster delays a write.
+    package mutating func apply(isWaiting: @escaping @Sendable () -> Void = {}) async throws {
         // The operator may have taken long to confirm the undo, so search again for keys that were deleted meanwhile.
         // If those revisions have been compacted, the undo goes ahead as planned.
         do { try await leaveKeysDeletedAgain() } catch is PastChanges.Compacted {}
-        var rest: ArraySlice<Int> = steps.indices.filter { steps[$0].action.isChange }[...]
+        let changes: [Int] = steps.indices.filter { steps[$0].action.isChange }
+        guard let exactRange else { return try await commitInBatches(changes, isWaiting) }
+        // A tenant at its limit may only delete and shrink, and a transaction's deletes make no room for its puts.
+        let restores: [Int] = changes.filter { steps[$0].action == .restore }
+        let deletes: [Int] = changes.filter { steps[$0].action == .delete }
+        try await commitInBatches(deletes, isWaiting)
+        try await commitInBatches(restores.filter { !steps[$0].grows }, isWaiting)
+        try await commitInBatches(restores.filter { steps[$0].grows }, isWaiting)
+        try await noteOtherWrites(in: exactRange, deletes: Set(deletes))
+    }
+
+    /// Marks the keys that others have written since the plan was made, because the range is then not what it was.
+    /// - Parameter deletes: the indices of the steps whose keys were to be deleted.
+    private mutating func noteOtherWrites(in keys: (key: Data, end: Data), deletes: Set<Int>) async throws {
+        let (modRevisions, unplanned): ([Int64], [Step]) = try await list(keys)
+        for (index, modRevision) in modRevisions.enumerated() where modRevision != steps[index].expected {
+            if steps[index].action == .tenantDefinition { continue }
+            // Keys with leases may expire at any time, which is no failure.
+            steps[index].action =
+                if modRevision != 0 {
+                    .changedSince
+                } else if deletes.contains(index) {
+                    .unchanged
+                } else {
+                    steps[index].lease == 0 ? .changedSince : .leaseGone
+                }
+        }
+        steps += unplanned.filter { !Tenant.isDefinition($0.key) }
+    }
+
+    private mutating func commitInBatches(_ indices: [Int], _ isWaiting: @escaping @Sendable () -> Void) async throws {
+        var rest: ArraySlice<Int> = indices[...]
         while !rest.isEmpty {
             var bytes: Int = 0
             let fitting: Int = rest.prefix(batch).prefix { index in
                 bytes += 2 * steps[index].key.count + steps[index].value.count
                 return bytes <= Self.transactionBytes
             }.count
-            try await commit(rest.prefix(max(fitting, 1)))
+            try await commit(rest.prefix(max(fitting, 1)), isWaiting)
             rest = rest.dropFirst(max(fitting, 1))
         }
     }
 
     /// Reverts the keys of `steps[indices]` in one transaction. If that fails, each half is retried separately, until
     /// the keys that cause the failure are isolated.
-    private mutating func commit(_ indices: ArraySlice<Int>) async throws {
+    private mutating func commit(_ indices: ArraySlice<Int>, _ isWaiting: @escaping @Sendable () -> Void) async throws {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         for step in indices.map({ steps[$0] }) {
-            request.compare.append(
-                .with {
-                    $0.key = step.key
-                    $0.target = .mod
-                    $0.modRevision = step.expected
-                })
+            request.compare.append(.modRevision(of: step.key, is: step.expected))
             request.success.append(
                 step.action == .delete
                     ? .with { $0.requestDeleteRange.key = step.key }
@@ -316,10 +387,14 @@ extension Undo {
         }
         var obstacle: Action = .changedSince
         do {
-            let response: Etcdserverpb_TxnResponse = try await client.call("KV/Txn", request, as: .change)
+            let response: Etcdserverpb_TxnResponse = try await client.commitPatiently(
+                request, checking: request.compare[0].key, isWaiting: isWaiting)
             if response.succeeded {
                 revisions.append(response.header.revision)
-                for step in indices.map({ steps[$0] }) where step.action == .delete {
+                for index in indices {
+                    steps[index].expected = steps[index].action == .delete ? 0 : response.header.revision
+                }
+                for step in indices.map({ steps[$0] }) where step.action == .delete && undone != 0 {
                     let key: UInt32 = Self.checksum(of: step.key, in: response.header.clusterID)
                     deletions.append(Deletion(revision: response.header.revision, keyChecksum: key, undone: undone))
                 }
@@ -331,7 +406,7 @@ extension Undo {
             obstacle = .tooLarge
         }
         guard indices.count > 1 else { return indices.forEach { steps[$0].action = obstacle } }
-        try await commit(indices.prefix(indices.count / 2))
-        try await commit(indices.dropFirst(indices.count / 2))
+        try await commit(indices.prefix(indices.count / 2), isWaiting)
+        try await commit(indices.dropFirst(indices.count / 2), isWaiting)
     }
 }

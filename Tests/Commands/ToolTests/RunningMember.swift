@@ -52,6 +52,23 @@ struct RunningMember {
         return Dictionary(uniqueKeysWithValues: entries.map { ($0.key, "\($0.value) \($0.lease?.rawValue ?? 0)") })
     }
 
+    /// Starts `martletctl` with the words of `line`, and sends all its output to the file `log`.
+    func start(_ line: String, log: String) throws -> ChildProcess {
+        try ChildProcess(
+            tool("martletctl"), ["--endpoints", server.endpoint] + line.split(separator: " ").map(String.init),
+            outputPath: log, errorPath: log)
+    }
+
+    /// Makes a continuous backup of the present state, and returns the start of a `backup get` that reads it.
+    /// - Parameter flags: further flags for both commands, such as a user.
+    func backUp(to directory: String, flags: String = "") async throws -> String {
+        let backup = try start("backup run \(directory)/backup \(flags)", log: directory + "/backup.log")
+        defer { backup.signal(.kill) }
+        let get = "backup get \(directory)/backup \(flags)"
+        try await eventually { try await ctl("\(get) any").status == 0 }
+        return get
+    }
+
     /// Users root and ann, who may read and write `/ann/`.
     func enableAuthentication() async throws {
         for line in [

@@ -15,7 +15,8 @@ struct BackupGet: ClientCommand {
         "backup get LOCATION KEY [END]", "Prints keys as a backup has them, or puts them back into the cluster.",
         """
         Without --revision and --time it reads the newest state. It needs room for the database in TMPDIR. With \
-        --put-back it shows its plan, and asks; keys that the backup lacks are named, and stay.
+        --put-back it shows its plan, and asks; keys that the backup lacks are named, and stay. With --exact they \
+        are deleted. After an interruption, run it again.
 
           martletctl backup get backups /app/ --prefix --time 2026-03-01T14:29:59Z --put-back
         """)
@@ -29,16 +30,19 @@ struct BackupGet: ClientCommand {
     @Flag(help: "Prints no values.") var keysOnly: Bool = false
     @Flag(help: "Prints no keys.") var printValueOnly: Bool = false
     @Flag(help: "Gives the cluster's keys these values and leases.") var putBack: Bool = false
+    @Flag(help: "With --prefix and --put-back, also deletes the keys that came later.") var exact: Bool = false
     @OptionGroup var options: PutBackOptions
 
     func run(_ session: Session) async throws {
         try operands.require(2...3, "backup get takes a directory or URL, a key, and perhaps the end of a range")
         let (key, end): (Data, Data) = try bounds(operands.dropFirst(), prefix: prefix, fromKey: fromKey)
         guard !key.isEmpty else { throw CommandFailure(.arguments, "the key is empty; with --prefix that is all keys") }
-        guard putBack ? !keysOnly && !printValueOnly : !options.yes && !options.dryRun && !options.withoutLease else {
+        guard putBack ? !keysOnly && !printValueOnly : !exact && !options.isAnySet else {
             throw CommandFailure(.arguments, "some of these flags are for printing, and some for --put-back")
         }
+        guard prefix || !exact else { throw CommandFailure(.arguments, "--exact needs --prefix") }
         if putBack { try session.requireFormat(.simple, .json) }
+        if exact { try await session.requireAtMostOneTenant(under: operands[1].bytes) }
         let location: BackupLocation = try keys.location(String(decoding: operands[0].bytes, as: UTF8.self))
         // Turn signals into a cancellation, so that the temporary database is removed from TMPDIR.
         let (point, entries): (BackupRestore.Point, [Mvccpb_KeyValue]) = try await untilSignal {
@@ -61,9 +65,10 @@ struct BackupGet: ClientCommand {
             if keysOnly { for index in entries.indices { range.kvs[index].value = Data() } }
             return try session.printer.show(range, withKeys: !printValueOnly)
         }
-        guard !entries.isEmpty else { throw CommandFailure(.failed, "the backup's \(state) has no such key") }
+        guard exact || !entries.isEmpty else { throw CommandFailure(.failed, "the backup's \(state) has no such key") }
         let plan: Undo = try await Undo(
-            restoring: entries, of: (key, end), dropsLeases: options.withoutLease, at: session.client)
+            restoring: entries, of: (key, end), isExact: exact, dropsLeases: options.withoutLease,
+            changesTenants: options.tenantDefinitions, at: session.client)
         try await options.carryOut(
             plan, of: point.revision, title: "The backup's \(state) has \(counted(entries.count, "such key")).",
             question: "Put them back?", whenFull: "free space", session)

@@ -3,13 +3,15 @@ internal import FoundationEssentials
 internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto
+internal import MartletTenancy
 internal import SwiftProtobuf
 
 struct MakeMirror: ClientCommand {
     static let configuration: CommandConfiguration = .init(
         "make-mirror DESTINATION", "Copies keys to another cluster, and then their changes.",
         """
-        Leases are not copied. Every 30 seconds it prints the number of changes.
+        Leases are not copied, nor are the definitions of tenants unless asked. Every 30 seconds it prints the number \
+        of changes.
 
           martletctl make-mirror 10.1.0.1:2379 --prefix /config/
         """)
@@ -21,6 +23,7 @@ struct MakeMirror: ClientCommand {
     @Flag(help: "Removes that prefix.") var noDestPrefix: Bool = false
     @Option(help: "Only the changes from this revision on.") var rev: Int64 = 0
     @Option(help: "The most changes in one transaction.") var maxTxnOps: UInt64 = 128
+    @Flag(help: "Also copies the definitions of tenants.") var tenantDefinitions: Bool = false
     @Option(help: "As --cacert, for the destination.", completion: .file()) var destCacert: String?
     @Option(help: "As --cert.", completion: .file()) var destCert: String?
     @Option(help: "As --key.", completion: .file()) var destKey: String?
@@ -50,6 +53,15 @@ struct MakeMirror: ClientCommand {
         let old = prefix.data
         let new = noDestPrefix || !destPrefix.bytes.isEmpty ? destPrefix.data : prefix.data
         func moved(_ key: ByteString) -> ByteString { ByteString(bytes: new + key.data.dropFirst(old.count)) }
+        var hasSkipped: Bool = false
+        func isCopied(_ key: ByteString) -> Bool {
+            guard !tenantDefinitions, Tenant.isDefinition(key.data) || Tenant.isDefinition(moved(key).data) else {
+                return true
+            }
+            if !hasSkipped { Terminal.note("skipping the definitions of tenants; --tenant-definitions copies them") }
+            hasSkipped = true
+            return false
+        }
         let total: Shared<Int> = Shared(0)
         Task { while (try? await Task.sleep(for: .seconds(30))) != nil { Terminal.print("\(total.value)") } }
 
@@ -57,24 +69,24 @@ struct MakeMirror: ClientCommand {
         var next: Int64 = rev
         if rev <= 1 {
             let revision: Int64 = try await source.page(keys, limit: 0).revision
-            for try await entry in source.list(keys, at: revision) {
+            for try await entry in source.list(keys, at: revision) where isCopied(entry.key) {
                 try await target.put(moved(entry.key), entry.value)
                 total.change { $0 += 1 }
             }
             next = revision + 1
         }
         for try await events in try await source.watch(keys, from: next) {
-            var steps: ArraySlice<Transaction.Operation> = events.map { event in
+            var steps: ArraySlice<Transaction.Operation> = events.compactMap { event -> Transaction.Operation? in
                 switch event {
-                case .put(let entry): .put(moved(entry.key), entry.value)
-                case .delete(let key, _): .delete(.key(moved(key)))
+                case .put(let entry): isCopied(entry.key) ? .put(moved(entry.key), entry.value) : nil
+                case .delete(let key, _): isCopied(key) ? .delete(.key(moved(key))) : nil
                 }
             }[...]
             while case let part = steps.prefix(maxTxnOps == 0 ? .max : Int(clamping: maxTxnOps)), !part.isEmpty {
                 try await target.commit(Transaction().then(Array(part)))
                 steps = steps.dropFirst(part.count)
+                total.change { $0 += part.count }
             }
-            total.change { $0 += events.count }
         }
     }
 }

@@ -17,8 +17,7 @@ internal import SwiftProtobuf
 /// current setting is then an operator's decision. Both conditions are recorded as marker files in the member's
 /// directory, even when the flag is not set.
 struct InitialRoot {
-    /// The longest password in bytes. bcrypt ignores any further bytes.
-    private static let longestPassword: Int = 72
+    private static let flag: String = "--initial-root-password-file"
 
     private let path: String
     private let cost: Int
@@ -51,29 +50,7 @@ struct InitialRoot {
 
     private func hashPassword() throws(ValueError) -> String {
         let salt: [UInt8] = (0..<16).map { _ in .random(in: .min ... .max) }
-        guard let hash = LinuxPasswords().bcrypt(try Self.password(in: path), salt: salt, cost: cost) else {
-            throw ValueError("--initial-root-password-file: \(path) holds a zero byte")
-        }
-        return Data(hash).base64EncodedString()
-    }
-
-    /// Returns the password in the file: its only line, without the line ending.
-    private static func password(in path: String) throws(ValueError) -> [UInt8] {
-        var bytes: [UInt8]
-        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: 4 * longestPassword) } catch {
-            throw ValueError("--initial-root-password-file: open \(path): \(error.reason.text)")
-        }
-        if bytes.starts(with: "\u{FEFF}".utf8) { bytes.removeFirst(3) }
-        while bytes.last.map("\n\r".utf8.contains) == true { bytes.removeLast() }
-        // Refuse stray white space and further lines, which would make logins fail for no visible reason.
-        guard (1...longestPassword).contains(bytes.count), !bytes.contains(where: "\n\r".utf8.contains),
-            let text = String(validating: bytes, as: UTF8.self), text.trimmingWhitespace == text
-        else {
-            throw ValueError(
-                "--initial-root-password-file: \(path) must hold one line of text of 1 to \(longestPassword) bytes, "
-                    + "without white space at its ends")
-        }
-        return bytes
+        return Data(try PasswordFile(path, flag: Self.flag).hash(salt: salt, cost: cost)).base64EncodedString()
     }
 
     /// Sets up root and enables authentication. Waits without a timeout for a quorum, and for the file to hold a
@@ -129,7 +106,8 @@ struct InitialRoot {
         // In a 3.4 cluster, send the password in clear text too. etcd 3.4 ignores the hash, and would give root an
         // empty password.
         let clear: String =
-            known.clusterVersion.hasPrefix("3.4.") ? String(decoding: try Self.password(in: path), as: UTF8.self) : ""
+            known.clusterVersion.hasPrefix("3.4.")
+            ? String(decoding: try PasswordFile(path, flag: Self.flag).password, as: UTF8.self) : ""
         guard hasRoot else {
             let addition = Etcdserverpb_AuthUserAddRequest.with {
                 $0.name = "root"

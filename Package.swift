@@ -247,7 +247,7 @@ var targets: [Target] = [
             "MartletWAL",
             "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
             "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "MartletAuth", "MartletStreams", crypto,
-            protobuf,
+            protobuf, "MartletTenancy",
         ]),
     layer(
         "MartletBackupFormat", at: "Sources/Backup/BackupFormat",

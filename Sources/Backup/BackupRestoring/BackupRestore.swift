@@ -26,6 +26,8 @@ package struct BackupRestore {
     /// Whether the restore chooses the revision bump itself, so that the new cluster begins far above every revision of
     /// the backup.
     package var choosesBump: Bool = false
+    /// The tenant whose keys, leases and users alone are restored, or nil to restore the whole cluster.
+    package var tenant: TenantExtraction?
     /// A closure that the restore calls often, and that throws to cancel the restore.
     package var interrupt: () throws -> Void = {}
     private let location: BackupLocation
@@ -41,23 +43,32 @@ package struct BackupRestore {
         let (choice, restore): (RestoreChoice, Restore) = try plan(restore, warn)
         var reached: Point?
         let newCluster: Restore.NewCluster = try restore.build(from: choice.head.line.path) { database in
-            let point: Point = try fill(database, choice, warn, progress)
-            // A replay keeps every old revision, but the original cluster may have compacted since the snapshot to stay
-            // below its quota. So old revisions are removed if the bump marks them as compacted anyway.
-            if restore.revisionBump > 0 {
-                try DatabaseFile(database, lockTimeout: .zero).removeReplacedRows(progress: progress)
+            let point: Point
+            if let tenant {
+                point = try fill(database, with: tenant, choice, bump: restore.revisionBump, warn, progress)
+            } else {
+                point = try fill(database, choice, warn, progress)
+                // A replay keeps every old revision, but the original cluster may have compacted since the snapshot to
+                // stay below its quota. So old revisions are removed if the bump marks them as compacted anyway.
+                if restore.revisionBump > 0 {
+                    try DatabaseFile(database, lockTimeout: .zero).removeReplacedRows(progress: progress)
+                }
             }
             try LinuxDisk().open(database, .readWrite).sync()
             reached = point
-            // Members that were restored to different states get different cluster IDs, and so refuse each other.
-            let state: String = "\(point.revision)/\(point.leaseChecksum)/\(restore.revisionBump)"
-            let users = [point.marked, point.users].compactMap(\.self).map { "/\(CRC32C.checksum($0.encoded))" }
-                .joined()
-            let fork: String = point.line.isLinked ? "/\(point.chain)\(users)" : ""
-            return try restore.newCluster(origin: "/\(point.line.history)/\(point.snapshot)/\(state)\(fork)")
+            return try restore.newCluster(origin: Self.origin(of: point, bump: restore.revisionBump))
         }
         guard let reached else { preconditionFailure("a restore without a database") }
         return (reached, newCluster)
+    }
+
+    /// Returns text that identifies the restored state. Members that were restored to different states get different
+    /// cluster IDs from it, and so refuse each other.
+    private static func origin(of point: Point, bump: UInt64) -> String {
+        let state: String = "\(point.revision)/\(point.leaseChecksum)/\(bump)"
+        let users = [point.marked, point.users].compactMap(\.self).map { "/\(CRC32C.checksum($0.encoded))" }.joined()
+        let fork: String = point.line.isLinked ? "/\(point.chain)\(users)" : ""
+        return "/\(point.line.history)/\(point.snapshot)/\(state)\(fork)\(point.tenant?.origin ?? "")"
     }
 
     /// Returns the state to restore, and `restore` with the revision bump to use.
@@ -210,6 +221,31 @@ package struct BackupRestore {
             acceptingOlderUsers: acceptsOlderUsers, warn,
             load: { try Self.extract($0, to: database, interrupt, progress) },
             replay: { try advance(&$0, in: database, choice, warn: warn, progress) })
+    }
+
+    /// Creates `database` with one tenant's part of the chosen state.
+    private func fill(
+        _ database: String, with tenant: TenantExtraction, _ choice: RestoreChoice, bump: UInt64,
+        _ warn: (String) -> Void, _ progress: Progress
+    ) throws -> Point {
+        // The other tenants' data must not reach the new member's volume, nor outlast a kill of this process.
+        let directory: String = FileManager.default.temporaryDirectory.path
+        let whole: UnnamedFile = try UnnamedFile(in: directory)
+        defer { whole.close() }
+        do {
+            var point: Point = try fill(whole.path, choice, warn, progress)
+            let summary: TenantExtraction.Summary = try tenant.run(
+                from: DatabaseFile(whole.path, lockTimeout: .zero), to: database,
+                origin: Self.origin(of: point, bump: bump), progress: progress)
+            for warning in summary.warnings { warn(warning) }
+            point.tenant = summary
+            point.unknownLeases.formIntersection(summary.leases)
+            point.inferredLeases.formIntersection(summary.leases)
+            return point
+        } catch  where "\(error)".contains(whole.path) {
+            throw OperationError(
+                "\(error)".replacing(whole.path, with: "the whole cluster's database in \(directory) (TMPDIR)"))
+        }
     }
 
     private static func extract(

@@ -51,14 +51,14 @@ struct ChangeReplay {
         if rows.bytes.count >= Self.commitBytes { try commit { _ in } }
     }
 
-    /// Stores the leases of the changed keys, and counts in `point` how many TTLs were unknown or taken from a later
+    /// Stores the leases of the changed keys, and notes in `point` which TTLs were unknown or taken from a later
     /// snapshot.
     /// - Parameter lookUp: returns TTLs in seconds by lease ID. It is called at most once, and only if a lease's TTL is
     ///   in neither the replayed changes nor the restored snapshot.
     mutating func finish(_ point: inout RestoredPoint, fallbackSeconds: Int64, lookUp: () -> [Int64: Int64]) throws {
         let leases: [(id: Int64, seconds: Int64)] = Set(leased.values).sorted().map { ($0, granted[$0] ?? 0) }
-        var unknown = 0
-        var inferred = 0
+        var unknown: Set<Int64> = []
+        var inferred: Set<Int64> = []
         var checksum = CRC32C()
         var later: [Int64: Int64]?
         try commit { transaction in
@@ -69,7 +69,7 @@ struct ChangeReplay {
                 if seconds == 0, try bucket.get(key) != nil { continue }
                 if seconds == 0, later == nil { later = lookUp() }
                 let known: Int64? = seconds > 0 ? seconds : later?[lease]
-                if known == nil { unknown += 1 } else if seconds == 0 { inferred += 1 }
+                if known == nil { unknown.insert(lease) } else if seconds == 0 { inferred.insert(lease) }
                 let row: [UInt8] = ChangeBatch.leaseRow(lease, seconds: known ?? fallbackSeconds)
                 checksum.update(row)
                 try bucket.put(key, row)

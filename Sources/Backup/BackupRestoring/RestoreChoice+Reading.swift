@@ -22,11 +22,13 @@ package struct RestoredPoint {
     package internal(set) var marked: MarkedState?
     /// The users and roles to restore, if neither `snapshot` nor `marked` has the right ones.
     package internal(set) var users: MarkedState?
-    /// The number of leases whose TTL is unknown, and that got the fallback TTL.
-    package internal(set) var unknownLeases: Int = 0
-    /// The number of leases whose TTL was taken from a later snapshot. Their IDs may have been granted again by then.
-    package internal(set) var inferredLeases: Int = 0
+    /// The IDs of the leases whose TTL is unknown, and that got the fallback TTL.
+    package internal(set) var unknownLeases: Set<Int64> = []
+    /// The IDs of the leases whose TTL was taken from a later snapshot. They may have been granted again by then.
+    package internal(set) var inferredLeases: Set<Int64> = []
     var leaseChecksum: UInt32 = 0
+    /// What the restore has kept, if it was limited to one tenant.
+    package internal(set) var tenant: TenantExtraction.Summary?
 
     init(_ snapshot: BackupName, of line: Timeline) {
         self.line = line

@@ -4,6 +4,7 @@ internal import MartletBackupFormat
 internal import MartletBackupRestoring
 internal import MartletCommandSupport
 internal import MartletOperations
+internal import MartletPlatformLinux
 
 struct Backup: ParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
@@ -34,6 +35,12 @@ struct Backup: ParsableCommand {
                 read their keys anew. For several members it names the --bump-revision to give; 0 turns that off.
 
                   martletutl backup restore backups --time 2026-03-01T14:29:59Z --data-dir restored
+
+                With --tenant and --root-password-file the new cluster has only that tenant's keys, leases, users and \
+                roles, and a new root; authentication is on. Give all members the same password. This needs space for \
+                the whole cluster's database in TMPDIR.
+
+                  martletutl backup restore backups --tenant shop --root-password-file root.txt --data-dir shop.etcd
                 """)
 
         @OptionGroup var target: BackupTargetOptions
@@ -41,6 +48,10 @@ struct Backup: ParsableCommand {
         var leaseTtl: Timeout = Timeout(seconds: 60)
         @Flag(help: "Restores even if the backup lacks the latest users and roles. Deleted users may come back.")
         var acceptOlderUsers: Bool = false
+        @Option(help: "Makes a cluster for this tenant alone; goes with --root-password-file.")
+        var tenant: String?
+        @Option(help: "A file with one line: the password of root in the tenant's cluster.", completion: .file())
+        var rootPasswordFile: String?
         @OptionGroup var options: RestoreOptions
         @OptionGroup var globals: Globals
 
@@ -54,6 +65,7 @@ struct Backup: ParsableCommand {
             let format: OutputFormat = try OutputFormat(named: globals.writeOut)
             guard format == .simple || format == .json else { throw format.refusal }
             var source: BackupRestore = try target.source(at: options.keys.location(options.file[0]))
+            source.tenant = try extraction()
             source.acceptsOlderUsers = acceptOlderUsers
             source.fallbackLeaseSeconds = leaseTtl.duration.components.seconds
             guard (1...StoredChanges.longestLease).contains(source.fallbackLeaseSeconds) else {
@@ -65,17 +77,37 @@ struct Backup: ParsableCommand {
                 try target.run("restoring") {
                     try source.run(settings, warn: { Terminal.note("warning: \($0)") }, progress: $0)
                 }
-            if point.unknownLeases > 0 {
+            if !point.unknownLeases.isEmpty {
                 Terminal.note(
-                    "warning: leases with an unknown time to live have got --lease-ttl: \(point.unknownLeases)")
+                    "warning: leases with an unknown time to live have got --lease-ttl: \(point.unknownLeases.count)")
             }
-            if point.inferredLeases > 0 {
+            if !point.inferredLeases.isEmpty {
                 Terminal.note(
                     "warning: leases with an unknown time to live have got that of the next snapshot: "
-                        + "\(point.inferredLeases)")
+                        + "\(point.inferredLeases.count)")
             }
             Terminal.print(
                 format == .json ? json(point, newCluster).text : text(point, newCluster, settings.dataDirectory))
+        }
+
+        /// Returns what `--tenant` asks for, or nil without that flag. Reads the password before the long work begins.
+        private func extraction() throws -> TenantExtraction? {
+            switch (tenant, rootPasswordFile) {
+            case (nil, nil): return nil
+            case (_?, nil):
+                throw CommandFailure(.arguments, "--tenant needs --root-password-file: the new cluster gets a new root")
+            case (nil, _?):
+                throw CommandFailure(
+                    .arguments, "--root-password-file needs --tenant: a whole cluster is restored with its own root")
+            case (let name?, let path?):
+                guard !name.isEmpty else { throw CommandFailure(.arguments, "--tenant needs a tenant's name") }
+                do throws(ValueError) {
+                    return TenantExtraction(
+                        of: name, rootPassword: try PasswordFile(path, flag: "--root-password-file"))
+                } catch {
+                    throw CommandFailure(.arguments, error.description)
+                }
+            }
         }
 
         private func text(
@@ -86,11 +118,17 @@ struct Backup: ParsableCommand {
             from \(point.history): the snapshot at revision \(point.snapshot.revision), and \(point.changes) changes \
             of cluster \(String(point.clusterID, radix: 16))
             added member \(newCluster.member) to cluster \(newCluster.cluster)
-            """ + (newCluster.revision.map { ", revision \($0)" } ?? "")
+            """ + (newCluster.revision.map { ", revision \($0)" } ?? "") + (point.tenant.map(line) ?? "")
+        }
+
+        private func line(about tenant: TenantExtraction.Summary) -> String {
+            let users: String = (["root"] + tenant.users.map { SafeText.word($0) }).joined(separator: " ")
+            return "\nkept only tenant \(tenant.name), without its limits: \(tenant.keys) keys under "
+                + "\(SafeText.word(tenant.prefix)), \(tenant.leases.count) leases, and the users \(users)"
         }
 
         private func json(_ point: BackupRestore.Point, _ newCluster: MartletOperations.Restore.NewCluster) -> JSON {
-            .object([
+            var members: [JSON.Member] = [
                 .init("revision", .number("\(point.revision)")),
                 .init("time", .string(RFC3339.text(milliseconds: point.time))),
                 .init("history", .string(point.history)),
@@ -99,6 +137,18 @@ struct Backup: ParsableCommand {
                 .init("changes", .number("\(point.changes)")), .init("memberID", .string(newCluster.member)),
                 .init("clusterID", .string(newCluster.cluster)),
                 .init("startRevision", .number("\(newCluster.revision ?? point.revision)")),
+            ]
+            if let tenant = point.tenant { members.append(.init("tenant", json(tenant))) }
+            return .object(members)
+        }
+
+        private func json(_ tenant: TenantExtraction.Summary) -> JSON {
+            let users: [JSON] = tenant.users.map { .string(String(decoding: $0, as: UTF8.self)) }
+            return .object([
+                .init("name", .string(tenant.name)),
+                .init("prefix", .string(String(decoding: tenant.prefix, as: UTF8.self))),
+                .init("keys", .number("\(tenant.keys)")), .init("leases", .number("\(tenant.leases.count)")),
+                .init("users", .array(users)),
             ])
         }
     }

@@ -23,8 +23,13 @@ extension Database {
 extension WriteTransaction {
     /// Raises the database's revision as etcdutl does, and marks all earlier revisions as compacted.
     func bumpRevision(to revision: Int64) throws {
+        try put(RowKey(Revision(main: revision)).encoded, [], in: BackendBucket.key.nameBytes)
+        try markCompacted(at: revision)
+    }
+
+    /// Marks the revisions before `revision` as compacted. A server removes their replaced rows when it starts.
+    func markCompacted(at revision: Int64) throws {
         let row: [UInt8] = RowKey(Revision(main: revision)).encoded
-        try put(row, [], in: BackendBucket.key.nameBytes)
         try put(MetaKey.scheduledCompactRevision, row, in: BackendBucket.meta.nameBytes)
     }
 }

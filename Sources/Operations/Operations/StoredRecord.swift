@@ -11,7 +11,8 @@ internal import MartletMembership
 enum StoredRecord {
     /// The key in the bucket `auth` whose one byte says whether authentication is on.
     static let authenticationSwitch: [UInt8] = Array("authEnabled".utf8)
-    private static let authenticationRevision: [UInt8] = Array("authRevision".utf8)
+    /// The key in the bucket `auth` whose eight bytes are the auth revision.
+    static let authenticationRevision: [UInt8] = Array("authRevision".utf8)
 
     /// Decodes a row of the bucket `key`. Returns nil if no server could have written that row.
     static func row(key: Span<UInt8>, value: Span<UInt8>) -> (place: RowKey, fields: StoredKeyValue)? {

@@ -187,7 +187,7 @@ import Testing
                 // The one change has been replayed. The check of the users, which comes before, needs the marks too.
                 if total == 1 { store.contents.withLock { $0.failing = marks } }
             }
-            #expect(entries.count == 1 && point.unknownLeases == 1)
+            #expect(entries.count == 1 && point.unknownLeases.count == 1)
             #expect(warnings.contains { $0.contains("later snapshots cannot be read") })
         }
     }

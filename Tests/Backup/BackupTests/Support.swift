@@ -88,9 +88,11 @@ func eventually(
 }
 
 func withClient<Result>(
-    _ endpoints: [String], _ body: (EtcdClient) async throws -> Result
+    _ endpoints: [String], as credentials: EtcdClient.Credentials? = nil, _ body: (EtcdClient) async throws -> Result
 ) async throws -> Result {
-    let client = try EtcdClient(.init(endpoints: endpoints)).withTimeout(patience)
+    var configuration = EtcdClient.Configuration(endpoints: endpoints)
+    configuration.credentials = credentials
+    let client = try EtcdClient(configuration).withTimeout(patience)
     let running = Task { await client.run() }
     defer { running.cancel() }
     return try await body(client)

@@ -6,40 +6,9 @@ import Testing
 /// Runs the commands of "When things go wrong" on a cluster of three with TLS and authentication, and looks for the
 /// output that the page shows. ``Emergency/cause(_:)`` brings about the trouble of each section.
 @Suite(.needsOwnProcess) struct GuideTests {
-    private struct Command {
-        var section: String
-        var line: String
-        var output: [String] = []
-    }
-
-    private func commands() throws -> [Command] {
-        let page = try String(contentsOfFile: PackageFiles.root + "/docs/operating/emergencies.md", encoding: .utf8)
-        var (commands, section, isInBlock) = ([Command](), "", false)
-        for line in page.split(separator: "\n").map(String.init) {
-            if line.hasPrefix("```") {
-                isInBlock.toggle()
-            } else if isInBlock, line.hasPrefix("$ ") {
-                commands.append(Command(section: section, line: String(line.dropFirst(2))))
-            } else if isInBlock {
-                commands[commands.count - 1].output.append(line)
-            } else if line.hasPrefix("## ") {
-                section = String(line.dropFirst(3))
-            }
-        }
+    private func commands() throws -> [PrintedCommand] {
         // `make kubernetes` runs those, with kube-apiserver.
-        return commands.filter { $0.section != "Kubernetes' store is full" }
-    }
-
-    /// IDs, addresses, sizes, numbers and alignment differ from run to run; `…` stands for anything.
-    private func shows(_ line: String, in output: String) -> Bool {
-        func masked(_ text: some StringProtocol) -> String {
-            String(text).replacing(/\b[0-9a-f]{12,16}\b/, with: "0").replacing(/[0-9][0-9.]*( [kM]?B)?/, with: "0")
-                .split(separator: " ").joined(separator: " ")
-        }
-        let pattern = masked(line).components(separatedBy: "…").map(NSRegularExpression.escapedPattern)
-        return output.split(separator: "\n").contains {
-            masked($0).range(of: "^\(pattern.joined(separator: ".*"))$", options: .regularExpression) != nil
-        }
+        try PrintedCommand.all(on: "operating/emergencies.md").filter { $0.section != "Kubernetes' store is full" }
     }
 
     @Test func theComparisonCanFail() {

@@ -216,8 +216,8 @@ var targets: [Target] = [
     .executableTarget(
         name: "martlet-bench",
         dependencies: [
-            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2", nioCore,
-            nioPosix, logging, arguments, subprocess, systemPackage,
+            "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "MartletTLS", "MartletHTTP2",
+            "MartletTenancy", nioCore, nioPosix, logging, arguments, subprocess, systemPackage,
             .product(name: "Histogram", package: "hdrhistogram-swift"),
         ], path: "Sources/Commands/martlet-bench",
         swiftSettings: strict),

@@ -8,7 +8,8 @@ struct MartletBench: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "martlet-bench", abstract: "Measures a server of etcd's v3 API.",
         subcommands: [
-            Compare.self, Growth.self, Put.self, Range.self, Scan.self, Watch.self, KeepAlive.self,
+            Compare.self, Growth.self, Tenants.self, NoisyTenant.self, Put.self, Range.self, Scan.self, Watch.self,
+            KeepAlive.self,
         ])
 }
 

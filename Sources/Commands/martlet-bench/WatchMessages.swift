@@ -16,13 +16,18 @@ enum WatchMessages {
         return message
     }
 
+    /// Returns a value of `size` bytes that begins with `number`.
+    static func value(_ number: Int, size: Int) -> [UInt8] {
+        var value = [UInt8](repeating: UInt8(ascii: "v"), count: size)
+        for i in 0..<numberBytes { value[i] = UInt8(truncatingIfNeeded: number >> (8 * i)) }
+        return value
+    }
+
     /// Encodes a `PutRequest` whose value begins with `number`.
     static func put(_ number: Int, key: Int, valueSize: Int) -> [UInt8] {
-        var value = [UInt8](repeating: UInt8(ascii: "v"), count: valueSize)
-        for i in 0..<numberBytes { value[i] = UInt8(truncatingIfNeeded: number >> (8 * i)) }
         var message: [UInt8] = []
         Wire.appendBytesField(1, self.key(key), to: &message)
-        Wire.appendBytesField(2, value, to: &message)
+        Wire.appendBytesField(2, value(number, size: valueSize), to: &message)
         return message
     }
 

@@ -111,6 +111,15 @@ final class MemberProcesses {
         }
     }
 
+    /// Kills the present processes at a deadline, which fails every call that is waiting for them.
+    /// - Returns: the timer. Cancel it when the work has ended in time.
+    func scheduleKill(at deadline: ContinuousClock.Instant) -> Task<Void, any Error> {
+        Task { [processes] in
+            try await Task.sleep(until: deadline)
+            for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
+        }
+    }
+
     /// Waits until the member has logged `message` since its last start.
     /// - Parameter meanwhile: called every 10 ms during the wait.
     func wait(for message: String, of member: Int, seconds: Int, meanwhile: () throws -> Void = {}) async throws {

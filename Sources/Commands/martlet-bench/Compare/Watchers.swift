@@ -14,7 +14,8 @@ final class Watchers: Sendable {
         /// The schedule of the writes to the watched keys, if known. The watch's lag is measured against it.
         var dueTimes: Traffic.DueTimes?
 
-        fileprivate func request(id: Int) -> [UInt8] {
+        /// Encodes the `WatchRequest` that creates the watch.
+        func request(id: Int) -> [UInt8] {
             var create: [UInt8] = []
             Wire.appendBytesField(1, key, to: &create)
             if !end.isEmpty { Wire.appendBytesField(2, end, to: &create) }

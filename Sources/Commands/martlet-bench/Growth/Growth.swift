@@ -67,8 +67,8 @@ extension MartletBench {
 
         func run() async throws {
             let titles: [String] = try await Compare.titles(ofPeers: peer)
-            Self.printRow(["work", "size", "by"] + titles.flatMap { ["\($0), CPU ms", "MiB"] })
-            Self.printRow(["---", "---:", "---"] + repeatElement("---:", count: 2 * titles.count))
+            printRow(["work", "size", "by"] + titles.flatMap { ["\($0), CPU ms", "MiB"] })
+            printRow(["---", "---:", "---"] + repeatElement("---:", count: 2 * titles.count))
             var excessive: [String] = []
             for (subject, interface) in work {
                 let size: Int = max(1, Int(Double(subject.usualSize) * scale))
@@ -89,7 +89,7 @@ extension MartletBench {
                         cells += ["fails", ""]
                     }
                 }
-                Self.printRow(cells)
+                printRow(cells)
             }
             guard excessive.isEmpty else {
                 throw LoadFailure(description: "above \(Int(Self.bound)) times: \(excessive.joined(separator: "; "))")
@@ -124,11 +124,6 @@ extension MartletBench {
 
         private static func cell(_ usual: Double, _ large: Double) -> String {
             String(format: "%.0f → %.0f, %.1f×", usual, large, large / usual)
-        }
-
-        /// Writes a row of a Markdown table at once, since the whole run takes minutes.
-        private static func printRow(_ cells: [String]) {
-            FileHandle.standardOutput.write(Data("| \(cells.joined(separator: " | ")) |\n".utf8))
         }
     }
 }

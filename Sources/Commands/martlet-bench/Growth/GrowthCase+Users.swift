@@ -6,7 +6,7 @@ extension GrowthCase {
     static let users: GrowthCase = GrowthCase(
         name: "users", usualSize: 300,
         fill: { cluster, size in
-            let root: String = try await enableAuthentication(cluster)
+            let root: String = try await cluster.enableAuthentication()
             let withoutPassword: [UInt8] = Request.Field.encoded([.number(1, 1)])
             let steps: [@Sendable (Int) -> Request] = [
                 { Request("Auth/RoleAdd", .bytes(1, name($0))) },
@@ -19,7 +19,7 @@ extension GrowthCase {
             for step in steps { try await cluster.call(times: size, atOnce: 1) { step($0).with(token: root) } }
         },
         use: { cluster, size in
-            let root: String = try await logIn(rootName, at: cluster)
+            let root: String = try await cluster.logIn(RunningCluster.rootName)
             let list: Request = Request("Auth/UserList").with(token: root)
             try expect(try await cluster.call(list).contents(2).count, size + 1, "users")
             for method in ["Auth/RoleDelete", "Auth/UserDelete"] {
@@ -39,42 +39,18 @@ extension GrowthCase {
             try await cluster.call(times: size, atOnce: 1) { permit(pods.key($0 * 1_000_003 % size), to: name(0)) }
         },
         use: { cluster, size in
-            try await addUser(name(0), at: cluster)
-            _ = try await enableAuthentication(cluster)
-            let token: String = try await logIn(name(0), at: cluster)
+            try await cluster.addUser(name(0))
+            _ = try await cluster.enableAuthentication()
+            let token: String = try await cluster.logIn(name(0))
             try await cluster.call(times: size) { Request.put(pods.key($0), smallValue[...]).with(token: token) }
         },
         json: { [.json("auth/role/get", #"{"role":"\#(text(name(0)))"}"#, leastOutputBytes: 30 * $0)] },
         commands: { [.command("role get \(text(name(0)))", leastOutputBytes: 30 * $0)] })
 
-    private static let rootName: [UInt8] = Array("root".utf8)
-
     private static func name(_ number: Int) -> [UInt8] { Array("team".utf8) + decimalKey(number, size: 8) }
 
     /// Lets a role read and write the keys that begin with `key`.
     private static func permit(_ key: [UInt8], to role: [UInt8]) -> Request {
-        let permission: [UInt8] = Request.Field.encoded([.number(1, 2), .bytes(2, key), .bytes(3, key + [0xff])])
-        return Request("Auth/RoleGrantPermission", .bytes(1, role), .bytes(2, permission))
+        .permit(key, to: key + [0xff], for: role)
     }
-
-    /// Adds a user and grants it a role. `name` serves as the user's name, the password and the role's name.
-    private static func addUser(_ name: [UInt8], at cluster: RunningCluster) async throws {
-        _ = try await cluster.call(Request("Auth/UserAdd", .bytes(1, name), .bytes(2, name)))
-        _ = try await cluster.call(Request("Auth/UserGrantRole", .bytes(1, name), .bytes(2, name)))
-    }
-
-    /// Adds the root user, turns authentication on, and returns root's token.
-    private static func enableAuthentication(_ cluster: RunningCluster) async throws -> String {
-        try await addUser(rootName, at: cluster)
-        _ = try await cluster.call(Request("Auth/AuthEnable"))
-        return try await logIn(rootName, at: cluster)
-    }
-
-    private static func logIn(_ name: [UInt8], at cluster: RunningCluster) async throws -> String {
-        try await cluster.call(Request("Auth/Authenticate", .bytes(1, name), .bytes(2, name))).text(2)
-    }
-}
-
-extension Request {
-    fileprivate func with(token: String) -> Request { Request(path: path, message: message, token: token) }
 }

@@ -40,12 +40,7 @@ struct GrowthTrial {
         try await cluster.waitForLeader()
         if interface == .proxy { try await cluster.startProxy() }
         let deadline: ContinuousClock.Instant = .now + limit
-        let processes: [Process] = members.processes
-        // At the deadline the processes are killed, which fails every call that is waiting for them.
-        let timer: Task<Void, any Error> = Task {
-            try await Task.sleep(until: deadline)
-            for process in processes where process.isRunning { kill(process.processIdentifier, SIGKILL) }
-        }
+        let timer: Task<Void, any Error> = members.scheduleKill(at: deadline)
         defer { timer.cancel() }
         do {
             return try await measure(size: size, on: cluster)

@@ -105,7 +105,7 @@ extension Drill {
         case .steppingClock: "clock drift"
         case .replacedCertificates: "reloaded TLS files"
         case .frozen, .silent, .slowLink, .slowDisk, .pausingDisk, .pausing, .pausingLinks, .unevenDisk, .unevenLinks,
-            .nearlyFullDisk, .restored, .slowClients, .nameServers, .flippedBytes:
+            .nearlyFullDisk, .restored, .slowClients, .nameServers, .flippedBytes, .killsBesideTenant:
             nil
         }
     }
@@ -124,7 +124,7 @@ extension Drill {
         case .hangingDisk: try #require(faulty.stall).begin(sick.options)
         case .nearlyFullDisk: for member in row.sick { try await leaveLittleSpace(at: member) }
         case .nameServers: if row.nameService.fails { try peers.silenceNameServers() }
-        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients, .flippedBytes: break
+        case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .slowClients, .flippedBytes, .killsBesideTenant: break
         case .pausingDisk, .fullDisk, .fullDataDisk, .starved, .steppingClock, .replacedCertificates, .restored: break
         }
     }
@@ -137,7 +137,7 @@ extension Drill {
         }
     }
 
-    /// Takes about half a second, or one period of a pausing disk.
+    /// Takes about half a second, or one period of a pausing disk, or one restart.
     private func persist(_ round: Int) async throws {
         switch row.fault {
         case .fullDisk, .fullDataDisk: try disk.fill()
@@ -162,6 +162,7 @@ extension Drill {
         case .steppingClock: try clock.set(sick.options, ahead: round / 12 % 2 == 0 ? 3_600 : -3_600)
         case .slowClients: try await sendSlowly()
         case .replacedCertificates: try await replaceCertificates(round)
+        case .killsBesideTenant: if Self.killingRounds.contains(round) { try await killBesideTenant(Self.victim) }
         case .frozen, .silent, .slowLink, .slowDisk, .hangingDisk, .pausing, .pausingLinks,
             .nearlyFullDisk, .restored, .nameServers, .flippedBytes:
             break
@@ -182,6 +183,7 @@ extension Drill {
         case .nearlyFullDisk: for member in row.sick { try await resizeDisk(of: member, toLeave: 256 << 20) }
         case .steppingClock: try clock.set(sick.options, ahead: 0)
         case .nameServers: try peers.publishNames()
+        case .killsBesideTenant: try await DrillTenant(self).cleanUp()
         case .starved, .pausing, .pausingLinks, .unevenLinks, .replacedCertificates, .restored, .slowClients,
             .flippedBytes:
             break

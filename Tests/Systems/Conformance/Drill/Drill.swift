@@ -41,7 +41,8 @@ struct Drill {
         if row.fault == .nameServers { return try await runWithSickNameServers(row) }
         if row.fault == .flippedBytes { return try await with(row) { try await $0.withstandFlippedBytes(seed: seed) } }
         return try await with(row) { drill in
-            try await DrillHolders.with(drill.cluster, in: drill.faulty.network) {
+            if row.fault == .killsBesideTenant { try await drill.fillTenantAndKillOthers() }
+            return try await DrillHolders.with(drill.cluster, in: drill.faulty.network) {
                 try await drill.run(seed: seed, beside: $0)
             }
         }

@@ -25,7 +25,7 @@ struct DrillDoctor: Sendable {
             case .starved: "slow"
             case .steppingClock: "clock"
             case .pausing, .pausingLinks, .unevenDisk, .unevenLinks, .nearlyFullDisk, .slowLink, .replacedCertificates,
-                .restored, .slowClients, .nameServers, .flippedBytes:
+                .restored, .slowClients, .nameServers, .flippedBytes, .killsBesideTenant:
                 nil
             }
         mayBlameSick = cause != nil || drill.row.outcome != .served

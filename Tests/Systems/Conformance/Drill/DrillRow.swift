@@ -21,6 +21,8 @@ struct DrillRow {
         case nameServers
         /// Bytes of the database file change, again and again.
         case flippedBytes = "flipped bytes"
+        /// Members are killed while a tenant is at its limit of space.
+        case killsBesideTenant = "kills beside a full tenant"
     }
 
     /// What the clients of the sick member get. Those of the others are always served.
@@ -183,10 +185,10 @@ struct DrillRow {
             hasFewPuts: hasFewPuts)
     }
 
-    /// Each part and fault once. The clock of a program in Go cannot be stepped from outside, and etcd does not
-    /// notice flipped bytes.
+    /// Each part and fault once. The clock of a program in Go cannot be stepped from outside, and etcd neither
+    /// notices flipped bytes nor limits tenants.
     static let ofEtcd: [DrillRow] = all.reduce(into: []) { rows, row in
-        guard ![.steppingClock, .slowClients, .flippedBytes].contains(row.fault),
+        guard ![.steppingClock, .slowClients, .flippedBytes, .killsBesideTenant].contains(row.fault),
             !rows.contains(where: { ($0.part, $0.fault) == (row.part, row.fault) })
         else { return }
         rows.append(DrillRow(part: row.part, fault: row.fault, outcome: .nothing, seconds: 30, isEtcd: true))
@@ -222,5 +224,6 @@ struct DrillRow {
         DrillRow(part: .cluster, fault: .restored, outcome: .served, seconds: 25),
         DrillRow(part: .leader, fault: .flippedBytes, outcome: .truthful, seconds: 20),
         DrillRow(part: .follower, fault: .flippedBytes, outcome: .truthful, seconds: 20),
+        DrillRow(part: .leader, fault: .killsBesideTenant, outcome: .nothing, seconds: 25),
     ]
 }

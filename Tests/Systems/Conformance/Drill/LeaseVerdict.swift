@@ -74,12 +74,12 @@ extension DrillRow {
     func outage(at member: Int) -> Duration {
         let isSick = member == Drill.victim
         switch fault {
-        case .frozen where isSick, .silent where isSick: return LeaseVerdict.endless
+        case .frozen where isSick, .silent where isSick, .killsBesideTenant where isSick: return LeaseVerdict.endless
         // A member of etcd dials its leader for renewals, and the leader must then look up the caller.
         case .nameServers where member == etcdMember: return LeaseVerdict.endless
         // The backup's snapshot fills the link for that long.
         case .slowLink where isSick: return .seconds(15)
-        case .frozen, .silent, .hangingDisk, .fullDataDisk:
+        case .frozen, .silent, .hangingDisk, .fullDataDisk, .killsBesideTenant:
             guard part == .leader else { return .zero }
             // etcd elects another leader.
             return DrillProbe.grace + (member == etcdMember ? LeaseVerdict.etcdForwardingTimeout : .zero)
@@ -123,6 +123,7 @@ extension DrillRow {
         #expect(try demanded(in: "follower, silent") == [[], all, all])
         #expect(try demanded(in: "leader, frozen") == [[], [10, 60], [10, 60]])
         #expect(try demanded(in: "leader, frozen", hasEtcd: true) == [[], [10, 60], [60]])
+        #expect(try demanded(in: "leader, kills beside a full tenant") == [[], [10, 60], [10, 60]])
         #expect(try demanded(in: "name server fails", hasEtcd: true) == [all, all, []])
     }
 

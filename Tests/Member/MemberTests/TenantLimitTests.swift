@@ -80,6 +80,23 @@ import Testing
         #expect(try site.put("/ci/0", bytes: 1) == nil)
     }
 
+    @Test func aFullTenantCanTakeALockHoweverManyLongerLeasedKeysItHasTried() throws {
+        let site = try TenantSite(maxBytes: 100_050)
+        try fill(site)
+        let grant = Etcdserverpb_LeaseGrantRequest.with { ($0.id, $0.ttl) = (7, 600) }
+        #expect(try site.error(of: .leaseGrant(grant.serializedBytes())) == nil)
+        func put(_ key: String, bytes: Int) throws -> EtcdError? {
+            var request = operation(put: key, bytes: bytes).requestPut
+            request.lease = 7
+            return try site.error(of: .put(request.serializedBytes()))
+        }
+        #expect(try site.put("/ci/lock", bytes: 100) == .noSpace)
+        #expect(try put("/ci/large", bytes: 2000) == .noSpace)
+        #expect(try (0..<100).first { try put("/ci/events/\($0)", bytes: 700) == .noSpace } == 29)
+        #expect(try put("/ci/lock", bytes: 100) == nil)
+        #expect(try site.put("/ci/0", bytes: 10_100) == nil)
+    }
+
     @Test func aTenantFarAboveALoweredLimitCanCleanUp() throws {
         let site = try TenantSite(maxBytes: 500_000)
         try fill(site)

@@ -56,16 +56,17 @@ struct KeyWrites {
     /// Returns the most bytes by which the write can grow a tenant. Its deletes do not count in its favour: many
     /// transactions in flight could each claim the space of the same key.
     func growth(of tenant: Tenant, in store: KeyValueStore) -> TenantAccount.Growth {
-        var isSmallUpdate = true
+        var kind = TenantAccount.Growth.Kind.smallUpdate
         func bytes(of put: PutCommand) -> Int {
             guard !put.ignoresValue, message[put.key].starts(with: tenant.prefix) else { return 0 }
             let former: Int? = store.size(of: message.span.bytes.extracting(put.key))
             let growth: Int = max(0, put.key.count + put.value.count - (former ?? 0))
-            if former == nil || growth > TenantAccount.Growth.smallUpdateBytes { isSmallUpdate = false }
+            if former == nil { kind = max(kind, put.lease == 0 ? .other : .smallLeasedKey) }
+            if growth > TenantAccount.Growth.smallBytes { kind = .other }
             return growth
         }
         let total: Int = if let txn { QuotaCost.txn(txn, bytes) } else { puts.reduce(0) { $0 + bytes(of: $1) } }
-        return TenantAccount.Growth(bytes: total, isSmallUpdate: isSmallUpdate)
+        return TenantAccount.Growth(bytes: total, kind: kind)
     }
 
     private func owner(of key: Range<Int>, in table: TenantTable) -> Tenant? {

@@ -7,13 +7,21 @@ internal import Platform
 struct TenantAccount {
     /// The effect that a write can have on a tenant's size.
     struct Growth {
-        /// The most bytes by which an update may grow a value and still count as part of a clean-up. Kubernetes, for
-        /// example, adds a timestamp to an object before it deletes it.
-        static let smallUpdateBytes: Int = 1024
+        /// The kinds of growth, from the one that a full tenant needs most.
+        enum Kind: Comparable {
+            /// The write grows values by at most `smallBytes`. Kubernetes, for example, adds a timestamp to an object
+            /// before it deletes it.
+            case smallUpdate
+            /// The write also creates keys of at most `smallBytes` with a lease. They are locks, elections and
+            /// registrations, without which a program that has restarted could not clean up.
+            case smallLeasedKey
+            case other
+        }
+
+        static let smallBytes: Int = 1024
 
         var bytes: Int
-        /// Whether the write creates no key, and grows no value by more than `smallUpdateBytes`.
-        var isSmallUpdate: Bool
+        var kind: Kind
     }
 
     /// The totals from which the reported rates are computed.
@@ -70,8 +78,15 @@ struct TenantAccount {
         }
         sizeBound = store.size(of: tenant).bytes
         inheritedSize = min(inheritedSize, sizeBound)
-        let ceiling: Int = growth.isSmallUpdate ? max(limit, inheritedSize) + Self.allowance(above: limit) : limit
-        return sizeBound + inFlight + growth.bytes <= ceiling
+        let size: Int = sizeBound + inFlight + growth.bytes
+        let base: Int = max(limit, inheritedSize)
+        switch growth.kind {
+        case .smallUpdate: return size <= base + Self.allowance(above: limit)
+        // Kubernetes' events have leases too. They leave half of the allowance to updates, and the longer a key is, the
+        // more room it leaves for the tiny keys of locks.
+        case .smallLeasedKey: return size <= max(limit, base + Self.allowance(above: limit) / 2 - 16 * growth.bytes)
+        case .other: return size <= limit
+        }
     }
 
     // MARK: Counting

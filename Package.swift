@@ -32,10 +32,8 @@ let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distr
 let arguments: Target.Dependency = .product(name: "ArgumentParser", package: "swift-argument-parser")
 let lifecycle: Target.Dependency = .product(name: "ServiceLifecycle", package: "swift-service-lifecycle")
 let algorithms: Target.Dependency = .product(name: "AsyncAlgorithms", package: "swift-async-algorithms")
-let grpc: Target.Dependency = .product(name: "GRPCCore", package: "grpc-swift-2")
 let nioHTTP2: Target.Dependency = .product(name: "NIOHTTP2", package: "swift-nio-http2")
 let nioHPACK: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio-http2")
-let transport: Target.Dependency = .product(name: "GRPCNIOTransportHTTP2Posix", package: "grpc-swift-nio-transport")
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let configuration: Target.Dependency = .product(name: "Configuration", package: "swift-configuration")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
@@ -127,6 +125,7 @@ var targets: [Target] = [
             "MartletBackend", "MartletMVCC", "MartletIntegrity",
             "MartletAuth", "MartletMembership", "MartletApply", "MartletMemberCore", "MartletEtcdProto", logging,
         ]),
+    layer("MartletGRPC", at: "Sources/Protocol/GRPC", ["Base", nioCore]),
     layer("MartletDialing", at: "Sources/Network/Dialing", ["Base", "MartletPOSIX", nioCore, nioPosix]),
     layer(
         "MartletConnections", at: "Sources/Network/Connections",
@@ -158,7 +157,7 @@ var targets: [Target] = [
         "MartletHTTP2", at: "Sources/Network/HTTP2",
         [
             "MartletAdmission", "Base", "MartletConnections", "CMartletNGHTTP2", "MartletGzip", nioCore, nioPosix,
-            nioHTTP1, logging,
+            nioHTTP1, logging, "MartletGRPC",
         ]),
     layer(
         "MartletClientAPI", at: "Sources/Network/ClientAPI",
@@ -224,7 +223,7 @@ var targets: [Target] = [
     layer(
         "MartletClient", at: "Sources/Client/MartletClient",
         [
-            "Base", "MartletEtcdProto", protobuf, grpc, transport, nioCore, nioPosix, nioHTTP2, nioSSL, algorithms,
+            "Base", "MartletEtcdProto", "MartletGRPC", protobuf, nioCore, nioPosix, nioHTTP2, nioSSL, algorithms,
             logging, lifecycle, tracing, metrics, nioHPACK,
         ]
             + ["MartletPOSIX", "MartletDialing", "MartletTLSCore"].map {
@@ -352,6 +351,9 @@ var targets: [Target] = [
     .executableTarget(
         name: "HandshakeBenchmark", dependencies: ["MartletPlatformLinux", "MartletTLS", nioCore, nioPosix, logging],
         path: "Benchmarks/Modules/HandshakeBenchmark", swiftSettings: strict),
+    .executableTarget(
+        name: "ClientBenchmark", dependencies: ["MartletClient", arguments], path: "Benchmarks/Modules/ClientBenchmark",
+        swiftSettings: strict),
     .executableTarget(
         name: "martlet-transcripts", dependencies: ["TestSupport", "RaftTestSupport"],
         path: "Tests/Helpers/martlet-transcripts", swiftSettings: strict),
@@ -515,6 +517,7 @@ var targets: [Target] = [
             "Base", "MartletClient", "MartletClientConfiguration", "MartletTesting", "MartletEtcdProto", "Checkers",
             "MartletHTTP2", "MartletProxy", "TestSupport", "LoggingTestSupport", protobuf, nioCore, nioPosix, logging,
             lifecycle, tracing, configuration, nioEmbedded, nioHPACK,
+            "MartletGRPC",
             .product(name: "InMemoryTracing", package: "swift-distributed-tracing"),
             .product(name: "MetricsTestKit", package: "swift-metrics"),
         ]),
@@ -531,6 +534,7 @@ if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
     let sanitizers: [String] = ["-sanitize=address,fuzzer"]
     let readers: [String] = [
         "Base", "MartletEtcdProto", "MartletRaftProto", "MartletWAL", "MartletBolt", "MartletGzip", "MartletHTTP2",
+        "MartletGRPC",
     ]
     for target in targets where readers.contains(target.name) { target.swiftSettings?.append(.unsafeFlags(sanitizers)) }
     targets.append(
@@ -544,8 +548,8 @@ if Context.environment["MARTLET_TARGETS"] == "martlet-fuzz" {
 
 let package = Package(
     name: "martlet",
-    // Those of grpc-swift, for MartletClient; the server is Linux's alone. What the client links, and uses an array's
-    // `span`, is marked as needing version 26.
+    // MartletClient needs these for `Mutex` and task executors; the server is Linux's alone. What the client links, and
+    // uses an array's `span`, is marked as needing version 26.
     platforms: [.macOS(.v15), .iOS(.v18), .tvOS(.v18), .watchOS(.v11), .visionOS(.v2)],
     products: [
         .executable(name: "martlet", targets: ["martlet"]),
@@ -561,7 +565,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0", traits: []),
         .package(url: "https://github.com/apple/swift-crypto", "3.0.0"..<"5.0.0"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
-        .package(url: "https://github.com/apple/swift-nio-http2", from: "1.42.0"),
+        .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
@@ -570,8 +574,6 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.4"),
-        .package(url: "https://github.com/grpc/grpc-swift-2", from: "2.4.3"),
-        .package(url: "https://github.com/grpc/grpc-swift-nio-transport", from: "2.9.2"),
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),

@@ -103,7 +103,7 @@ public struct EtcdClient: Service {
             kind == .local ? settings.keepaliveInterval.map { $0.bounded + settings.keepaliveTimeout.bounded } : nil
         try await connections.attempting(kind, within: limit ?? timeout, at: pinned) { attempt in
             try await attempt.stream(method, isTimed: limit != nil, longestWait: wait) {
-                try await $0(request)
+                try $0(request)
             } receive: { (response: Response) in
                 attempt.hasDelivered()
                 try await receive(response)

@@ -17,7 +17,7 @@ extension EtcdError {
         .invalidAuthManagement, .oldAuthRevision, .invalidAuthToken, .authNotEnabled, .authFailed, .noPasswordUser,
         .zeroByteInPassword, .anyPasswordTooLong, .permissionNotNarrowed,
         // These errors mean that the member or the transport did not accept the request.
-        .retryElsewhere, .fileBehindOnFullDisk, .notCapable, .proposalDropped, .refusedStream, .anyRequestTooLarge,
+        .retryElsewhere, .fileBehindOnFullDisk, .notCapable, .proposalDropped, .anyRequestTooLarge,
         .anyUnknownService, .anyUnknownMethod, .anyUnknownAlarm,
     ]
 
@@ -93,9 +93,6 @@ extension EtcdError {
     package static let timeoutDueToAppliedIndex: EtcdError = EtcdError(
         .unavailable, "etcdserver: request timed out, waiting for the applied index took too long")
     package static let contextCanceled: EtcdError = EtcdError(.cancelled, "context canceled")
-    /// The text of grpc-swift for HTTP/2's `REFUSED_STREAM`, which promises that the server has not begun the call.
-    package static let refusedStream: EtcdError = EtcdError(
-        .unavailable, "Stream unexpectedly closed: received RST_STREAM frame (0x7: refused stream).")
 }
 
 /// Patterns for the errors whose text contains a size or a name. A `*` matches one word.

@@ -2,62 +2,9 @@ import Logging
 import LoggingTestSupport
 import MartletClient
 import NIOCore
-import NIOHPACK
 import NIOPosix
 import TestSupport
 import Testing
-
-/// Speaks just enough HTTP/2 to get a call, and then follows its script.
-private final class ScriptedServer: ChannelInboundHandler {
-    typealias InboundIn = ByteBuffer
-    /// Gets the stream of the first call, and returns the frames to send before the connection closes.
-    typealias Script = @Sendable (_ stream: UInt32, _ headers: HPACKHeaders) -> [ByteBuffer]
-
-    private let script: Script
-    private var bytes = ByteBuffer()
-    private var (offset, hasCall) = (24, false)
-
-    /// It allows one call at a time.
-    static func listen(at host: String, port: Int, _ script: @escaping Script) async throws -> any Channel {
-        try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton).childChannelInitializer { channel in
-            channel.eventLoop.makeCompletedFuture {
-                try channel.pipeline.syncOperations.addHandler(ScriptedServer(script))
-            }
-        }.bind(host: host, port: port).get()
-    }
-
-    static func frame(_ kind: UInt8, stream: UInt32, _ words: UInt32...) -> ByteBuffer {
-        var frame = ByteBuffer()
-        frame.writeMultipleIntegers(UInt32(words.count * 4) << 8 | UInt32(kind), UInt8(0), stream)
-        for word in words { frame.writeInteger(word) }
-        return frame
-    }
-
-    private init(_ script: @escaping Script) { self.script = script }
-
-    func channelActive(context: ChannelHandlerContext) {
-        let settings = ByteBuffer(bytes: [0, 0, 6, 4, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 1])
-        context.writeAndFlush(NIOAny(settings), promise: nil)
-    }
-
-    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        bytes.writeImmutableBuffer(Self.unwrapInboundIn(data))
-        while !hasCall, let head = bytes.getInteger(at: offset, as: UInt32.self),
-            let stream = bytes.getInteger(at: offset + 5, as: UInt32.self),
-            var payload = bytes.getSlice(at: offset + 9, length: Int(head >> 8))
-        {
-            offset += 9 + payload.readableBytes
-            guard head & 0xFF == 1 else { continue }
-            hasCall = true
-            var decoder = HPACKDecoder(allocator: ByteBufferAllocator())
-            for frame in script(stream, (try? decoder.decodeHeaders(from: &payload)) ?? [:]) {
-                context.writeAndFlush(NIOAny(frame), promise: nil)
-            }
-            // Only its own half, so that no reset overtakes the frames.
-            context.close(mode: .output, promise: nil)
-        }
-    }
-}
 
 /// Which address a name leads to, and which calls are repeated when a connection ends.
 @Suite(.needsOwnProcess) struct DialTests {
@@ -85,25 +32,37 @@ private final class ScriptedServer: ChannelInboundHandler {
         }.bind(host: host, port: port).get()
     }
 
+    /// Starts a server that allows one call at a time. It answers the first call of a connection with the frames of
+    /// `script`, and then closes the connection.
+    private func listenForOneCall(port: Int, _ script: @escaping @Sendable (Frame) -> [Frame]) async throws
+        -> ScriptedServer
+    {
+        try await ScriptedServer(host: "127.0.0.2", port: port, maxStreams: 1) { frame, client in
+            guard frame.kind == .headers, frame.stream == 1 else { return }
+            client.send(script(frame))
+            // The server closes only its own half, so that no reset overtakes the frames.
+            client.close(mode: .output, promise: nil)
+        }
+    }
+
     enum Ending: CaseIterable { case goAwayBelow, refusal, goAwayAbove, cancellation, close }
 
     @Test func onlyAChangeThatTheServerHasNotTakenIsRepeated() async throws {
         try await withCluster(.martlet) { members, direct in
             let port = members[0].options.clientPort
             let (current, calls) = (Locked(Ending.close), Locked<[String?]>([]))
-            let server = try await ScriptedServer.listen(at: "127.0.0.2", port: port) { [record] stream, headers in
+            let server = try await listenForOneCall(port: port) { [record] request in
                 record.change { $0 = ["127.0.0.1"] }
-                calls.change { $0.append(headers.first(name: ":authority")) }
+                calls.change { $0.append(request.fields[":authority"]) }
                 return switch current.value {
-                case .goAwayBelow: [ScriptedServer.frame(7, stream: 0, 0, 0)]
-                case .refusal:
-                    [ScriptedServer.frame(3, stream: stream, 7), ScriptedServer.frame(7, stream: 0, stream, 0)]
-                case .goAwayAbove: [ScriptedServer.frame(7, stream: 0, stream, 0)]
-                case .cancellation: [ScriptedServer.frame(3, stream: stream, 8)]
+                case .goAwayBelow: [.goAway(last: 0)]
+                case .refusal: [.reset(request.stream, code: 7), .goAway(last: request.stream)]
+                case .goAwayAbove: [.goAway(last: request.stream)]
+                case .cancellation: [.reset(request.stream, code: 8)]
                 case .close: []
                 }
             }
-            defer { server.close(promise: nil) }
+            defer { server.close() }
             for ending in Ending.allCases {
                 current.change { $0 = ending }
                 record.change { $0 = ["127.0.0.2"] }
@@ -126,11 +85,11 @@ private final class ScriptedServer: ChannelInboundHandler {
     @Test(arguments: [false, true]) func changesThatHaveNotLeftAreRepeated(goesAway: Bool) async throws {
         try await withCluster(.martlet) { members, direct in
             let port = members[0].options.clientPort
-            let server = try await ScriptedServer.listen(at: "127.0.0.2", port: port) { [record] _, _ in
+            let server = try await listenForOneCall(port: port) { [record] _ in
                 record.change { $0 = ["127.0.0.1"] }
-                return goesAway ? [ScriptedServer.frame(7, stream: 0, 0, 0)] : []
+                return goesAway ? [.goAway(last: 0)] : []
             }
-            defer { server.close(promise: nil) }
+            defer { server.close() }
             record.change { $0 = ["127.0.0.2"] }
             try await withNamedClient(port: port) { client in
                 await withDiscardingTaskGroup { group in

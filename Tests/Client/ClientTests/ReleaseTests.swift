@@ -71,16 +71,4 @@ import Testing
             try await eventually { loop == nil }
         }
     }
-
-    @Test func aLoopHasOneExecutorForAsLongAsThatIsUsed() async throws {
-        let group: MultiThreadedEventLoopGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-        weak var former: LoopExecutor?
-        do {
-            let executor: LoopExecutor = LoopExecutor.of(group.next())
-            former = executor
-            #expect(LoopExecutor.of(group.next()) === executor)
-        }
-        #expect(former == nil)
-        try await group.shutdownGracefully()
-    }
 }

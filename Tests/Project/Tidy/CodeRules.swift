@@ -27,8 +27,6 @@ enum CodeRules {
         "Sources/Backup/Streams/ZstdStream.swift",
         // The bytes of a key of swift-crypto.
         "Sources/Backup/Streams/AgeHeader.swift",
-        // The bytes of gRPC's messages.
-        "Sources/Client/MartletClient/Connection/Attempt.swift",
         // Hashes all bytes of a key at once.
         "Sources/Client/MartletClient/Keys/ByteString.swift",
         // The C library's stream and `posix_spawn`.

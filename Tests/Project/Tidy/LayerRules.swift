@@ -91,7 +91,7 @@ struct LayerRules {
             targets: ["MartletClient", "MartletClientConfiguration"],
             modules: [
                 "Base", "CMartletCRC32C", "Platform", "MartletEtcdProto", "MartletPOSIX", "CMartletResolv",
-                "MartletDialing", "MartletTLSCore", "MartletClient",
+                "MartletDialing", "MartletTLSCore", "MartletGRPC", "MartletClient",
             ], reason: "the client needs none of the server's system libraries"),
         LinkLimit(
             targets: ["martlet", "martletctl", "martletutl", "MartletServer", "MartletTesting"],

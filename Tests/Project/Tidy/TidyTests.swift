@@ -181,7 +181,8 @@ import Testing
         ForbiddenDependency("MartletBolt", on: "Crypto", of: "swift-crypto", "MartletMVCC may not link Crypto"),
         ForbiddenDependency("MartletWAL", on: "MartletPOSIX", "MartletMemberRuntime may not link MartletPOSIX"),
         ForbiddenDependency("MartletWAL", on: "NIOCore", of: "swift-nio", "MartletMemberRuntime may not link NIOCore"),
-        ForbiddenDependency("MartletOTLP", on: "GRPCCore", of: "grpc-swift-2", "MartletServer may not link GRPCCore"),
+        ForbiddenDependency(
+            "MartletOTLP", on: "NIOHTTP2", of: "swift-nio-http2", "MartletServer may not link NIOHTTP2"),
         ForbiddenDependency("martlet", on: "MartletServer", "martlet may not link ServiceLifecycle"),
         ForbiddenDependency("martlet", on: "MartletOperations", "martlet may not link MartletOperations"),
         ForbiddenDependency("MartletTLSCore", on: "MartletPlatformLinux", "MartletClient may not link CMartletCrypt"),

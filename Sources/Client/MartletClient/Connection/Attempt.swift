@@ -1,7 +1,4 @@
-internal import GRPCCore
-internal import GRPCNIOTransportHTTP2Posix
 internal import MartletEtcdProto
-internal import NIOCore
 internal import SwiftProtobuf
 internal import Synchronization
 
@@ -24,24 +21,18 @@ final class Attempt: Sendable {
         let probeTimeout: Duration
     }
 
-    private typealias Bytes = Link.Transport.Bytes
-
-    /// How long an attempt waits for a connection before the call tries the next endpoint. The dial continues in the
-    /// background.
-    private static let connectWait: Duration = .milliseconds(300)
     static let renewal: String = "Lease/LeaseKeepAlive"
-    private static let unconnected: RPCError = RPCError(code: .unavailable, message: "no connection yet")
 
     let endpoint: Endpoint
     let dial: Dial
     let start: ContinuousClock.Instant = .now
     private let metadata: Metadata
     private let deadline: ContinuousClock.Instant
-    private let options: CallOptions
     private let maxRequestBytes: Int
+    private let maxResponseBytes: Int
     private let monitor: Monitor<Endpoint>
     private let monitoring: Monitoring?
-    /// Whether the attempt runs ahead of other calls on the event loop.
+    /// Whether the attempt goes ahead of other calls that wait for a stream.
     private let isUrgent: Bool
     private let state: Atomic<Stage> = Atomic(.connecting)
 
@@ -58,12 +49,7 @@ final class Attempt: Sendable {
         self.metadata = metadata
         self.deadline = deadline
         maxRequestBytes = configuration.maxRequestBytes
-        var options = CallOptions.defaults
-        // grpc-swift applies its request size limit to responses too, so both of its limits are set to
-        // `maxResponseBytes`.
-        options.maxRequestMessageBytes = configuration.maxResponseBytes
-        options.maxResponseMessageBytes = configuration.maxResponseBytes
-        self.options = options
+        maxResponseBytes = configuration.maxResponseBytes
     }
 
     /// Creates an attempt for a follow-up call at the same member as `other`, with the same token and deadline.
@@ -72,8 +58,8 @@ final class Attempt: Sendable {
         dial = other.dial
         metadata = other.metadata
         deadline = other.deadline
-        options = other.options
         maxRequestBytes = other.maxRequestBytes
+        maxResponseBytes = other.maxResponseBytes
         monitoring = other.monitoring
         monitor = other.monitor
         isUrgent = other.isUrgent
@@ -91,9 +77,13 @@ final class Attempt: Sendable {
 
     func hasDelivered() { state.store(.delivered, ordering: .sequentiallyConsistent) }
 
-    private func beginSending() throws {
-        guard state.compareExchange(expected: .connecting, desired: .sent, ordering: .sequentiallyConsistent).exchanged
-        else { throw Self.unconnected }
+    private func makeCall(_ method: String, isTimed: Bool, receiver: any ResponseReceiver) -> Call {
+        let head: Call.Head = Call.Head(
+            method: method, metadata: metadata, deadline: isTimed ? deadline : nil, isUrgent: isUrgent,
+            maxResponseBytes: maxResponseBytes)
+        return Call(head, receiver: receiver) { [self] in
+            state.compareExchange(expected: .connecting, desired: .sent, ordering: .sequentiallyConsistent).exchanged
+        }
     }
 
     private func beginMonitoring(leave: @escaping @Sendable (Monitor<Endpoint>.Move) -> Void) {
@@ -120,11 +110,12 @@ final class Attempt: Sendable {
         -> Response
     {
         let bytes: [UInt8] = try encode(request)
+        let isLast: SingleResponse.LastTest? = if method == Self.renewal { { _ in true } } else { nil }
         let response: Response
         do {
-            response = try Self.decode(await perform(method, [bytes], hedge) { _ in true })
-        } catch let status as RPCError where status.isAboutAnotherMessage(thanOneOf: bytes.count) {
-            throw RPCError(code: status.code, message: "the response may be too large for a proxy: \(status.message)")
+            response = try Self.decode(await perform(method, [bytes], hedge, isLast: isLast))
+        } catch let error as CallError {
+            throw error.disambiguated(requestBytes: bytes.count)
         }
         if let header = (response as? any ResponseWithHeader)?.header { monitor.observe(term: header.raftTerm) }
         return response
@@ -138,7 +129,7 @@ final class Attempt: Sendable {
             try encode(Etcdserverpb_LeaseKeepAliveRequest.with { $0.id = id })
         }
         let open: Mutex<Set<Int64>> = Mutex(leases)
-        _ = try await perform(Self.renewal, requests, nil) { message in
+        _ = try await perform(Self.renewal, requests, nil) { message throws(CallError) in
             let response: Etcdserverpb_LeaseKeepAliveResponse = try Self.decode(message)
             // etcd's proxy also renews leases by itself and forwards every response, so duplicates are ignored.
             if open.withLock({ $0.remove(response.id) }) != nil { receive(response) }
@@ -147,52 +138,25 @@ final class Attempt: Sendable {
     }
 
     /// Sends the requests on a new stream and returns the last response.
-    ///
-    /// This method ends at the deadline or on cancellation even if the stream cannot be closed. That happens when the
-    /// stream's reset is queued behind data that a hung member has not read.
-    private func perform(
-        _ method: String, _ requests: [[UInt8]], _ hedge: Hedge?, isLast: @escaping @Sendable ([UInt8]) throws -> Bool
-    ) async throws -> [UInt8] {
-        let loop = endpoint.executor.loop
-        let response = loop.makePromise(of: [UInt8].self)
+    /// - Parameter isLast: nil for a unary method. Otherwise the sending side stays open until this finds the last
+    ///   response, because etcd's gRPC proxy cancels a lease renewal when that side is closed.
+    private func perform(_ method: String, _ requests: [[UInt8]], _ hedge: Hedge?, isLast: SingleResponse.LastTest?)
+        async throws -> [UInt8]
+    {
+        // A task that is already cancelled must not send a write.
+        try Task.checkCancellation()
         let hedge: Hedge? = monitoring == nil ? nil : hedge
+        let response: SingleResponse = SingleResponse(isLast: isLast, hedge: hedge)
+        let call: Call = makeCall(method, isTimed: true, receiver: response)
+        for request in requests { call.send(request, isLast: isLast == nil) }
         hedge?.add(response)
-        beginMonitoring { response.fail($0) }
-        // The call runs on the connection's event loop. It then switches threads only twice, rather than at each HTTP/2
-        // frame.
-        let executor: any TaskExecutor = isUrgent ? endpoint.executor.urgent : endpoint.executor
-        let call = Task(executorPreference: executor) {
-            // The caller may have given up before this task started.
-            if Task.isCancelled { return }
-            do {
-                let message: [UInt8] = try await self.exchange(method, requests, isLast: isLast)
-                if let hedge { hedge.succeed(message) } else { response.succeed(message) }
-            } catch {
-                // A broken stream throws plain NIO errors, so they are wrapped in an `RPCError` here.
-                response.fail(error as? RPCError ?? RPCError(code: .unavailable, message: "", cause: error))
-            }
-        }
-        let timer = loop.scheduleTask(in: TimeAmount(deadline - .now)) {
-            response.fail(RPCError(code: .deadlineExceeded, message: "no response in time"))
-        }
-        let connecting: Scheduled<Void>? =
-            dial.link?.connectedSince != nil
-            ? nil
-            : loop.scheduleTask(in: TimeAmount(Self.connectWait)) {
-                if self.end() == .connecting { response.fail(Self.unconnected) }
-            }
-        defer {
-            timer.cancel()
-            connecting?.cancel()
-            endMonitoring(isAbandoned: Task.isCancelled)
-        }
+        if monitoring != nil { beginMonitoring { response.resolve(.failure($0)) } }
+        defer { endMonitoring(isAbandoned: Task.isCancelled) }
+        dial.submit(call)
         do {
-            let message: [UInt8] = try await withTaskCancellationHandler {
-                try await response.futureResult.get()
-            } onCancel: {
-                response.fail(CancellationError())
-            }
-            call.cancel()
+            let message: [UInt8] = try await response.value()
+            // The response may be that of an earlier attempt.
+            if hedge != nil { call.cancel() }
             return message
         } catch {
             if let hedge, error is Monitor<Endpoint>.Move { hedge.keep(call) } else { call.cancel() }
@@ -200,100 +164,52 @@ final class Attempt: Sendable {
         }
     }
 
-    private func exchange(_ method: String, _ requests: [[UInt8]], isLast: ([UInt8]) throws -> Bool) async throws
-        -> [UInt8]
-    {
-        // A lease renewal keeps the sending side of its stream open, because etcd's gRPC proxy cancels the call when
-        // that side is closed.
-        let endsLate = method == Self.renewal
-        let descriptor = Self.descriptor(method, endsLate ? .bidirectionalStreaming : .unary)
-        let transport: Link.Transport = try await dial.client().transport
-        return try await transport.withStream(descriptor: descriptor, options: options) { stream, _ in
-            try beginSending()
-            var metadata = metadata
-            metadata.addString(Self.timeout(deadline - .now), forKey: "grpc-timeout")
-            // A write error is ignored: if the member refuses the call before reading all of it, the response says why.
-            try? await stream.outbound.write(contentsOf: [.metadata(metadata)] + requests.map { .message(Bytes($0)) })
-            if !endsLate { await stream.outbound.finish() }
-            var message: [UInt8]?
-            for try await part in stream.inbound {
-                switch part {
-                case .metadata: break
-                case .message(let bytes):
-                    let response: [UInt8] = Verbatim().deserialize(bytes)
-                    guard try isLast(response) else { continue }
-                    message = response
-                    if endsLate { await stream.outbound.finish() }
-                case .status(let status, let trailers):
-                    if let message, status.code == .ok || endsLate { return message }
-                    throw RPCError(status: status, metadata: trailers)
-                        ?? RPCError(
-                            code: endsLate ? .unavailable : .internalError, message: "a response without a message")
-                }
-            }
-            throw RPCError(code: .unavailable, message: "the stream has ended without a status")
-        }
-    }
-
-    /// Formats the `grpc-timeout` header, which allows at most eight digits. The value is rounded up so that the
-    /// client's timer fires before the member's.
-    private static func timeout(_ left: Duration) -> String {
-        let (seconds, attoseconds) = left.bounded.components
-        return seconds < 99_999
-            ? "\(seconds * 1000 + attoseconds / 1_000_000_000_000_000 + 1)m" : "\(seconds / 60 + 1)M"
-    }
-
     /// Runs a bidirectional stream. The request side is closed when `send` returns.
     /// - Parameters:
+    ///   - isTimed: whether the stream ends at the attempt's deadline.
     ///   - longestWait: the timeout for each response; nil for no limit.
     ///   - isResumable: whether the stream may fail over to another member even after its first response.
     func stream<Response: Message>(
         _ method: String, isTimed: Bool, longestWait: Duration? = nil, isResumable: Bool = false,
-        send: @escaping @Sendable (_ write: (any Message) async throws -> Void) async throws -> Void,
+        send: @escaping @Sendable (_ write: (any Message) throws -> Void) async throws -> Void,
         receive: @escaping @Sendable (Response) async throws -> Void
     ) async throws {
-        var options = options
-        if isTimed { options.timeout = max(deadline - .now, .milliseconds(1)) }
-        let request = StreamingClientRequest<[UInt8]>(metadata: metadata) { [self] writer in
-            try beginSending()
-            try await send { try await writer.write(self.encode($0)) }
-        }
-        let wait = Wait()
-        let (moves, mover) = AsyncThrowingStream<Never, any Error>.makeStream()
-        beginMonitoring { mover.finish(throwing: $0) }
+        let responses: ResponseQueue = ResponseQueue()
+        let call: Call = makeCall(method, isTimed: isTimed, receiver: responses)
+        let wait: Wait? = longestWait.map(Wait.init)
+        beginMonitoring { responses.interrupt(with: $0) }
         defer { endMonitoring() }
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { [self, options] in
-                try await dial.client().grpc.bidirectionalStreaming(
-                    request: request, descriptor: Self.descriptor(method, .bidirectionalStreaming),
-                    serializer: Verbatim(), deserializer: Verbatim(), options: options
-                ) { response in
-                    for try await message in response.messages {
-                        if !isResumable { self.endMonitoring() }
-                        wait.since.withLock { $0 = nil }
-                        try await receive(Self.decode(message))
-                        wait.since.withLock { $0 = .now }
-                    }
-                }
+        dial.submit(call)
+        // Each task returns whether the stream is over.
+        try await withThrowingTaskGroup(of: Bool.self) { group in
+            group.addTask { [self] in
+                try await send { call.send(try encode($0)) }
+                call.endRequests()
+                return false
             }
             group.addTask { [self] in
-                try await Task.sleep(for: Self.connectWait)
-                if end() == .connecting { throw Self.unconnected }
-                if let longestWait { try await wait.exceeds(longestWait) } else { try await Latch().wait() }
+                while let message = try await responses.next(of: call) {
+                    if !isResumable { endMonitoring() }
+                    wait?.since.withLock { $0 = nil }
+                    try await receive(Self.decode(message))
+                    wait?.since.withLock { $0 = .now }
+                }
+                return true
             }
-            group.addTask {
-                for try await _ in moves {}
-                throw CancellationError()
+            if let wait { group.addTask { try await wait.expire() } }
+            // The connection ends the call at its deadline, but cannot interrupt `receive`.
+            if isTimed {
+                group.addTask { [deadline] in
+                    try await Task.sleep(until: deadline)
+                    throw CallError.timedOut
+                }
             }
-            defer { group.cancelAll() }
-            try await group.next()
+            defer {
+                call.cancel()
+                group.cancelAll()
+            }
+            while try await group.next() == false {}
         }
-    }
-
-    private static func descriptor(_ method: String, _ type: MethodDescriptor.RPCType) -> MethodDescriptor {
-        let names = method.utf8.split(separator: UInt8(ascii: "/")).map { String(Substring($0)) }
-        let service = names[0].contains(".") ? names[0] : "etcdserverpb." + names[0]
-        return MethodDescriptor(fullyQualifiedService: service, method: names[1], type: type)
     }
 
     private func encode(_ request: some Message) throws -> [UInt8] {
@@ -306,9 +222,9 @@ final class Attempt: Sendable {
         return bytes
     }
 
-    private static func decode<Response: Message>(_ bytes: [UInt8]) throws -> Response {
+    private static func decode<Response: Message>(_ bytes: [UInt8]) throws(CallError) -> Response {
         do { return try Response(serializedBytes: bytes) } catch {
-            throw RPCError(code: .internalError, message: "a response cannot be decoded", cause: error)
+            throw .unavailable("a response cannot be decoded: \(error)")
         }
     }
 }
@@ -317,22 +233,15 @@ final class Attempt: Sendable {
 private final class Wait: Sendable {
     /// When the current wait began; nil while the caller is handling a response.
     let since: Mutex<ContinuousClock.Instant?> = Mutex(.now)
+    private let limit: Duration
 
-    func exceeds(_ limit: Duration) async throws -> Never {
+    init(limit: Duration) { self.limit = limit }
+
+    /// Throws once a wait has lasted longer than the limit.
+    func expire() async throws -> Never {
         while case let end = (since.withLock { $0 } ?? .now) + limit, ContinuousClock.now < end {
             try await Task.sleep(until: end)
         }
-        throw RPCError(code: .deadlineExceeded, message: "no response in time")
-    }
-}
-
-/// A gRPC serializer that passes bytes through unchanged. Requests are encoded before a call begins, so that an
-/// oversized request is known not to have been sent.
-private struct Verbatim: MessageSerializer, MessageDeserializer {
-    func serialize<Bytes: GRPCContiguousBytes>(_ message: [UInt8]) -> Bytes { Bytes(message) }
-
-    func deserialize<Bytes: GRPCContiguousBytes>(_ bytes: Bytes) -> [UInt8] {
-        // SAFETY: the bytes are copied inside the closure.
-        bytes.withUnsafeBytes { Array($0) }
+        throw CallError.timedOut
     }
 }

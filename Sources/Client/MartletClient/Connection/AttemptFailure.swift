@@ -1,5 +1,5 @@
-internal import GRPCCore
 internal import MartletEtcdProto
+internal import MartletGRPC
 
 /// Classifies a call by whether it is safe to retry and whether it needs a member that has a leader.
 package enum CallKind: Sendable {
@@ -19,16 +19,13 @@ package enum CallKind: Sendable {
 }
 
 /// The classification of a failed attempt: the error to report, and how to retry. A write may have been applied unless
-/// the server's error is one of `EtcdError.refusals`.
+/// the server has not taken its stream, or has answered with one of `EtcdError.refusals`.
 struct AttemptFailure {
     enum Remedy {
         case none
         case anotherMember
         case newToken
     }
-
-    /// The error message of an attempt that the client has ended in order to retry the call at a healthier member.
-    fileprivate static let overtaken: String = "no response, while another member answers"
 
     let error: ClientError
     var remedy: Remedy
@@ -37,21 +34,17 @@ struct AttemptFailure {
     /// Whether the member accepted the call but did not serve it in time.
     let isSilent: Bool
 
-    init(_ status: RPCError, from endpoint: String) {
-        var innermost: RPCError = status
-        while let cause = innermost.cause as? RPCError { innermost = cause }
-        // An error with a non-gRPC cause arose in this process, so its text must not be matched as a server's error.
-        let code: GRPCCode? = innermost.cause == nil ? GRPCCode(rawValue: UInt8(innermost.code.rawValue)) : nil
-        self.init(status, code.flatMap { EtcdError.recognized(code: $0, message: innermost.message) }, from: endpoint)
-    }
+    init(_ failure: CallError, from endpoint: String) { self.init(failure, failure.answer, from: endpoint) }
 
     /// Classifies the reason that a server gives when it cancels a watch.
     init(cancelReason reason: String) {
-        self.init(RPCError(code: .unknown, message: reason), EtcdError.recognized(cancelReason: reason), from: "watch")
+        let failure = CallError(GRPCStatus(code: GRPCStatus.unknown, message: reason), from: .server)
+        self.init(failure, EtcdError.recognized(cancelReason: reason), from: "watch")
     }
 
-    private init(_ status: RPCError, _ answer: EtcdError?, from endpoint: String) {
-        let text: String = innermostCause(of: status)
+    private init(_ failure: CallError, _ answer: EtcdError?, from endpoint: String) {
+        let status: GRPCStatus = failure.status
+        let text: String = status.message
         let (code, remedy): (ClientError.Code, Remedy) = answer.map(Self.meaning(of:)) ?? Self.meaning(of: status)
         let message: String =
             switch code {
@@ -61,8 +54,8 @@ struct AttemptFailure {
             }
         error = ClientError(code, message, answer: answer)
         self.remedy = remedy
-        isUnapplied = answer.map(EtcdError.refusals.contains) ?? false
-        isSilent = code == .timedOut || text == Self.overtaken || answer.map(Self.timeouts.contains) ?? false
+        isUnapplied = failure.origin == .untaken || answer.map(EtcdError.refusals.contains) ?? false
+        isSilent = code == .timedOut || failure == .overtaken || answer.map(Self.timeouts.contains) ?? false
     }
 
     private static func meaning(of answer: EtcdError) -> (ClientError.Code, Remedy) {
@@ -85,36 +78,16 @@ struct AttemptFailure {
     }
 
     /// Classifies a transport failure, or a server error that `EtcdError` does not recognize.
-    private static func meaning(of status: RPCError) -> (ClientError.Code, Remedy) {
-        if status.code == .deadlineExceeded { return (.timedOut, .anotherMember) }
-        let isTransient: Bool = status.code == .unavailable || status.code == .cancelled || status.cause != nil
-        return isTransient ? (.unavailable, .anotherMember) : (.refused, .none)
+    private static func meaning(of status: GRPCStatus) -> (ClientError.Code, Remedy) {
+        switch status.code {
+        case GRPCStatus.deadlineExceeded: (.timedOut, .anotherMember)
+        case GRPCStatus.unavailable, GRPCStatus.cancelled: (.unavailable, .anotherMember)
+        default: (.refused, .none)
+        }
     }
 
     private static let timeouts: [EtcdError] = [
         .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost, .timeoutDueToAppliedIndex,
         .leaderTransferTimeout,
     ]
-}
-
-extension RPCError {
-    /// Whether this is a "message too large" error about some message other than the request, whose size is `bytes`.
-    /// etcd's proxy uses the same text for an oversized response that a server uses for an oversized request.
-    func isAboutAnotherMessage(thanOneOf bytes: Int) -> Bool {
-        let answer: EtcdError? = GRPCCode(rawValue: UInt8(code.rawValue)).flatMap {
-            EtcdError.recognized(code: $0, message: message)
-        }
-        return answer == .anyRequestTooLarge && !message.split(separator: " ").contains("(\(bytes)")
-    }
-
-    /// Converts the error of a call to a gRPC status. Returns nil unless the error comes from gRPC or from `Monitor`.
-    init?(ofCall error: any Error) {
-        switch error {
-        case let status as RPCError: self = status
-        case is Monitor<Endpoint>.Move: self.init(code: .unavailable, message: AttemptFailure.overtaken)
-        // grpc-swift throws a `RuntimeError` when the connection has already closed.
-        case let error as RuntimeError: self.init(code: .unavailable, message: error.message)
-        default: return nil
-        }
-    }
 }

@@ -1,4 +1,3 @@
-internal import GRPCCore
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
@@ -22,7 +21,7 @@ extension Connections {
                     $0.countOnly = true
                 })
             return WatchTable.Point(cluster: response.header.clusterID, revision: response.header.revision)
-        } catch let status as RPCError {
+        } catch let status as CallError {
             let verdict = AttemptFailure(status, from: "")
             guard verdict.isUnapplied, verdict.remedy == .none || verdict.remedy == .newToken && !canLogIn else {
                 throw status

@@ -1,4 +1,3 @@
-internal import GRPCCore
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
@@ -18,11 +17,10 @@ extension Connections {
     /// Checks that a member serves clients, by making a linearizable read and requesting the member list. The read
     /// alone is not enough: a member that is installing a raft snapshot delays member lists and new watches.
     private func probe(_ endpoint: Endpoint) async -> Monitor<Endpoint>.Answer {
-        var metadata: Metadata = ["hasleader": "true"]
+        var metadata: Metadata = Metadata(needsLeader: true)
         // The health check sends the auth token. Without a user, Martlet would refuse the read at once. With one, it
         // first catches up with the leader, and only then checks permissions.
-        let token: String? = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
-        if let token { metadata.addString(token, forKey: "token") }
+        metadata.token = if case .token(let text) = configuration.credentials { text } else { tokens.newest?.text }
         let first: Attempt = Attempt(
             at: endpoint, metadata, until: .now + max(configuration.keepaliveTimeout.bounded, .seconds(1)),
             configuration, monitor: monitor, isUrgent: true)
@@ -41,7 +39,7 @@ extension Connections {
             // the range response.
             return .serves(term: max(list?.header.raftTerm ?? 0, range?.header.raftTerm ?? 0))
         } catch {
-            guard let status = RPCError(ofCall: error) else { return .fails }
+            guard let status = CallError(ofCall: error) else { return .fails }
             let verdict: AttemptFailure = AttemptFailure(status, from: endpoint.name)
             endpoint.hasFailed(callBegunAt: first.start, isSilent: verdict.isSilent)
             return verdict.isUnapplied ? .refuses : .fails
@@ -66,7 +64,7 @@ extension Connections {
     private func answer<Response: Message>(to method: String, _ request: some Message, _ attempt: Attempt) async throws
         -> Response?
     {
-        do { return try await attempt.unary(method, request) } catch let status as RPCError {
+        do { return try await attempt.unary(method, request) } catch let status as CallError {
             guard AttemptFailure(status, from: "").remedy != .anotherMember else { throw status }
             return nil
         }

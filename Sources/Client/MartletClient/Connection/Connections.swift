@@ -1,5 +1,4 @@
 internal import CoreMetrics
-internal import GRPCCore
 internal import Logging
 internal import MartletEtcdProto
 internal import SwiftProtobuf
@@ -23,9 +22,9 @@ package final class Connections: Sendable {
     let tokens: Tokens = Tokens()
     let monitor: Monitor<Endpoint>
     let clock: any ClientClock
-    /// The executor for health checks and lease renewals. It runs them on an event loop ahead of other calls, so they
-    /// do not depend on Swift's thread pool.
-    let urgent: LoopExecutor.Urgent
+    /// The executor for health checks and lease renewals. It runs them on an event loop, so they do not depend on
+    /// Swift's thread pool.
+    let urgent: LoopExecutor
 
     init(_ configuration: EtcdClient.Configuration, logger: Logger) throws {
         guard configuration.keepaliveInterval.map({ $0 > .zero && configuration.keepaliveTimeout > .zero }) ?? true,
@@ -35,9 +34,8 @@ package final class Connections: Sendable {
             throw ClientError(.configuration, "the token has a space, a line break or another character that none has")
         }
         endpoints = try Endpoints(configuration, logger: logger) { [tokens] in tokens.doubt() }
-        let executor: LoopExecutor = endpoints.all[0].executor
-        urgent = executor.urgent
-        clock = LoopClock(loop: executor.loop)
+        urgent = endpoints.all[0].route.executor
+        clock = LoopClock(loop: urgent.loop)
         monitor = Monitor(clock: clock) { [endpoints] in endpoints.all }
         renewals = Renewals(clock: clock)
         telemetry = Telemetry(configuration)
@@ -119,7 +117,7 @@ package final class Connections: Sendable {
                 let cause: String = last.map { "; last error: \($0)" } ?? ""
                 throw ClientError(.timedOut, "context deadline exceeded" + cause, answer: last?.answer)
             }
-            var metadata: Metadata = kind.needsLeader ? ["hasleader": "true"] : [:]
+            var metadata: Metadata = Metadata(needsLeader: kind.needsLeader)
             telemetry.propagate(into: &metadata)
             let token = isAnonymous ? nil : try await identify(&metadata, for: kind, until: deadline)
             try Task.checkCancellation()
@@ -196,7 +194,7 @@ package final class Connections: Sendable {
         }
         if lifetime.isStopped { throw failure(Lifetime.stopped) }
         // An error that is not from gRPC comes from the caller's own code, and is passed on unchanged.
-        guard let status = RPCError(ofCall: error) else { throw error }
+        guard let status = CallError(ofCall: error) else { throw error }
         var verdict = AttemptFailure(status, from: endpoint.name)
         // A token without text means that authentication was off when the client logged in. The server then checked
         // this call against the client's certificate, so a new login may help.
@@ -229,13 +227,13 @@ package final class Connections: Sendable {
         switch configuration.credentials {
         case nil: return nil
         case .token(let text):
-            metadata.addString(text, forKey: "token")
+            metadata.token = text
             return nil
         case .password(let user, let password):
             let token = try await tokens.current(until: deadline, needsQuorum: kind.needsLeader) {
                 try await self.logIn(user, password, within: max(deadline - .now, self.configuration.timeout))
             }
-            if let text = token.text { metadata.addString(text, forKey: "token") }
+            metadata.token = token.text
             return token
         }
     }

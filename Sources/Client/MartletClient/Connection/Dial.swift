@@ -1,21 +1,28 @@
-internal import GRPCCore
 internal import NIOCore
 internal import Synchronization
 
 /// One attempt to connect to an endpoint. It looks up the endpoint's name, races the addresses against each other (RFC
-/// 8305), and keeps the connection that answers first. Callers wait for the result with `client()`.
+/// 8305), and keeps the connection that answers first. `submit` passes a call on to that connection.
 final class Dial: Sendable {
     enum Outcome {
-        case linked(Link, Link.Client)
-        case failed(RPCError, at: ContinuousClock.Instant)
+        case linked(Link)
+        case failed(CallError, at: ContinuousClock.Instant)
+    }
+
+    private struct State {
+        var outcome: Outcome?
+        /// The calls that wait for the outcome, oldest first.
+        var waiting: CircularBuffer<Call> = CircularBuffer(initialCapacity: 1)
     }
 
     private enum Event {
         case found(Result<[String], any Error>)
-        case ended(Link, Result<Link.Client, any Error>)
+        case ended(Link, Result<Void, any Error>)
         case due
     }
 
+    /// How long a call waits for a connection before it tries the next endpoint. The dial continues in the background.
+    private static let connectWait: Duration = .milliseconds(300)
     /// The delay before the next address is tried. Go uses the same value.
     private static let stagger: TimeAmount = .milliseconds(300)
     /// How often the name is looked up again while no address answers. The address of a deleted pod drops packets, and
@@ -24,8 +31,7 @@ final class Dial: Sendable {
 
     let route: Route
     private let disconnected: @Sendable () -> Void
-    private let decision: Mutex<Outcome?> = Mutex(nil)
-    private let decided: Latch = Latch()
+    private let state: Mutex<State> = Mutex(State())
     private let events: AsyncStream<Event>
     private let sink: AsyncStream<Event>.Continuation
 
@@ -36,18 +42,30 @@ final class Dial: Sendable {
     }
 
     /// The result of the dial; nil while the dial is in progress.
-    var outcome: Outcome? { decision.withLock { $0 } }
+    var outcome: Outcome? { state.withLock { $0.outcome } }
 
-    var link: Link? { if case .linked(let link, _) = outcome { link } else { nil } }
+    var link: Link? { if case .linked(let link) = outcome { link } else { nil } }
 
-    /// Waits for the dial to finish, and returns the connection's gRPC client or throws the dial's error.
-    func client() async throws -> Link.Client {
-        while true {
-            switch outcome {
-            case .linked(_, let client): return client
-            case .failed(let error, _): throw error
-            case nil: try await decided.wait()
+    /// Starts a call on the dial's connection. The call fails if the dial does, or if it has to wait too long for it.
+    func submit(_ call: Call) {
+        let outcome: Outcome? = state.withLock { state in
+            if state.outcome == nil { state.waiting.append(call) }
+            return state.outcome
+        }
+        if let outcome { return Self.pass(call, to: outcome) }
+        let wait: Duration = min(Self.connectWait, call.head.deadline.map { ($0 - .now).bounded } ?? Self.connectWait)
+        route.executor.loop.scheduleTask(in: TimeAmount(wait)) { [self] in
+            let overdue: Call? = state.withLock { state in
+                state.waiting.firstIndex { $0 === call }.map { state.waiting.remove(at: $0) }
             }
+            overdue?.end(wait < Self.connectWait ? .timedOut : .unavailable("no connection yet"))
+        }
+    }
+
+    private static func pass(_ call: Call, to outcome: Outcome) {
+        switch outcome {
+        case .linked(let link): call.start(on: link)
+        case .failed(let error, _): call.end(error)
         }
     }
 
@@ -57,7 +75,7 @@ final class Dial: Sendable {
 
     /// Takes the dial out of use. Calls in flight finish, and calls that are waiting for a connection fail.
     func retire() {
-        fail(RPCError(code: .unavailable, message: "the endpoint is no longer in use"))
+        fail(.unavailable("the endpoint is no longer in use"))
         link?.retire()
     }
 
@@ -86,7 +104,7 @@ final class Dial: Sendable {
             case .ended(let link, let result):
                 guard open.contains(where: { $0 === link }) else { continue }
                 switch result {
-                case .success(let client): return decide(.linked(link, client))
+                case .success: return decide(.linked(link))
                 // Keep an error that came from a server, such as a refused certificate. It is more useful than a
                 // failure to reach another address.
                 case .failure(let error): if failure?.isOfServer != true { failure = (error, link.isAccepted) }
@@ -108,7 +126,7 @@ final class Dial: Sendable {
                 [sink] in sink.yield(.due)
             }
         }
-        fail(RPCError(code: .unavailable, message: "no address to connect to", cause: failure?.error))
+        fail(.unavailable(failure.map { "\($0.error)" } ?? "no address to connect to"))
     }
 
     /// Aborts pending connections to addresses that the name no longer resolves to. Such an address may be reassigned
@@ -127,11 +145,15 @@ final class Dial: Sendable {
         return all.indices.flatMap { place in families.compactMap { $0.dropFirst(place).first } }
     }
 
-    private func fail(_ error: RPCError) { decide(.failed(error, at: .now)) }
+    private func fail(_ error: CallError) { decide(.failed(error, at: .now)) }
 
     private func decide(_ outcome: Outcome) {
-        decision.withLock { $0 = $0 ?? outcome }
-        decided.open()
+        let waiting: CircularBuffer<Call> = state.withLock { state in
+            state.outcome = state.outcome ?? outcome
+            defer { state.waiting = [] }
+            return state.waiting
+        }
+        for call in waiting { Self.pass(call, to: outcome) }
         sink.finish()
     }
 }

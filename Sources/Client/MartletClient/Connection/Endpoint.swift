@@ -1,5 +1,4 @@
 package import Base
-internal import GRPCCore
 internal import Logging
 internal import Synchronization
 
@@ -18,7 +17,6 @@ final class Endpoint: MonitoredEndpoint {
 
     private struct State {
         var dial: Dial
-        var calls: Int = 0
         /// When the current run of unsuccessful dials began.
         var diallingSince: ContinuousClock.Instant = .now
         /// A random factor for the backoff, so that the clients of a failed member do not all redial at the same time.
@@ -30,9 +28,6 @@ final class Endpoint: MonitoredEndpoint {
         var isShutDown: Bool = false
     }
 
-    /// The number of calls after which a connection is replaced. NIO traps when a connection has used up its 2^30
-    /// stream IDs.
-    private static let maxCallsOfLink: Int = 1 << 28
     /// The pause after a failed dial. It stays short, since a member that restarts is back within seconds.
     private static let backoff: ClosedRange<Duration> = .milliseconds(100)...(.seconds(1))
 
@@ -56,7 +51,6 @@ final class Endpoint: MonitoredEndpoint {
     }
 
     var isSecure: Bool { route.isSecure }
-    var executor: LoopExecutor { route.executor }
     private var dial: Dial { state.withLock { $0.dial } }
 
     func start() { hooks.run(dial) }
@@ -72,10 +66,9 @@ final class Endpoint: MonitoredEndpoint {
     /// fails at once.
     func dialForCall() -> Dial {
         redial { state in
-            state.calls += 1
             switch state.dial.outcome {
             case nil: return false
-            case .linked(let link, _): return link.connectedSince == nil || state.calls > Self.maxCallsOfLink
+            case .linked(let link): return link.connectedSince == nil
             case .failed(_, let end):
                 let pause = min(
                     max((end - state.diallingSince) * 0.6, Self.backoff.lowerBound), Self.backoff.upperBound)
@@ -124,7 +117,6 @@ final class Endpoint: MonitoredEndpoint {
             guard isDue(&state), !state.isShutDown else { return (former, former) }
             if former.link != nil { state.diallingSince = .now }
             state.dial = Dial(route, disconnected: hooks.disconnected)
-            state.calls = 0
             state.jitter = .random(in: 0.8...1.2)
             return (former, state.dial)
         }
@@ -152,13 +144,4 @@ package func endpointURL(_ name: String) throws(ClientError) -> ServerURL {
     }
     text = text.replacing("://:", with: "://localhost:")
     do { return try ServerURL(text) } catch { throw ClientError(.configuration, "endpoint: \(error)") }
-}
-
-/// Returns the text of the innermost error, which is the most informative: gRPC wraps errors in several of its own.
-func innermostCause(of error: any Error) -> String {
-    switch error {
-    case let error as RPCError: error.cause.map(innermostCause) ?? error.message
-    case let error as RuntimeError: error.cause.map(innermostCause) ?? error.message
-    default: "\(error)"
-    }
 }

@@ -1,4 +1,3 @@
-internal import GRPCCore
 internal import Logging
 internal import Synchronization
 
@@ -44,7 +43,7 @@ final class Endpoints: Sendable {
     /// The endpoints that calls normally go to: the discovered ones, or the configured ones if none are discovered.
     var current: [Endpoint] { state.withLock { $0.members.isEmpty ? given : $0.members } }
 
-    var hasChoice: Bool { given.count > 1 || all.count > 1 }
+    var hasChoice: Bool { given.count > 1 || state.withLock { $0.members.contains { $0 !== given[0] } } }
 
     var all: [Endpoint] {
         let members = state.withLock { $0.members }
@@ -85,7 +84,7 @@ final class Endpoints: Sendable {
         await withTaskCancellationHandler {
             await withDiscardingTaskGroup { group in
                 for await dial in dials {
-                    group.addTask(executorPreference: dial.route.executor.urgent) { await dial.run() }
+                    group.addTask(executorPreference: dial.route.executor) { await dial.run() }
                 }
             }
         } onCancel: {

@@ -1,36 +1,35 @@
-internal import GRPCCore
-internal import GRPCNIOTransportHTTP2Posix
 internal import NIOCore
 internal import Synchronization
 
-/// One HTTP/2 connection to one resolved address. The link opens the connection itself, and grpc-swift only makes calls
-/// on it. grpc-swift's own channel would reconnect without a new DNS lookup, to an address that may belong to another
-/// cluster by then.
+/// One connection to one resolved address, as all threads see it. `run` opens it. `notify` passes calls to its
+/// `CallHandler` on the event loop, in batches.
+///
+/// A link never reconnects, because its address may belong to another cluster by then.
 final class Link: Sendable {
-    typealias Transport = HTTP2ClientTransport.WrappedChannel
-
-    struct Client: Sendable {
-        let transport: Transport
-        let grpc: GRPCClient<Transport>
-    }
-
     private struct State {
-        var channel: (any Channel)?
+        /// The connection's handler; nil before it is created, and after the connection has closed.
+        var handler: NIOLoopBound<CallHandler>?
         /// Whether the other side has accepted the TCP connection.
         var isAccepted: Bool = false
         /// When the server's first frame arrived; nil before that, and again once the link accepts no new calls.
         var connected: ContinuousClock.Instant?
-        /// The last time that a read ended in the middle of a frame, which shows that a large response is arriving.
+        /// The last time that a read ended in the middle of a message, which shows that a large response is arriving.
         var receiving: ContinuousClock.Instant?
         var isRetired: Bool = false
+        /// The calls that have news for the handler. While there are any, a task on the event loop is due to take them.
+        var inbox: [Call] = []
+        /// The number of calls that the handler has been given since the event loop last turned to its sockets.
+        var backlog: Int = 0
     }
 
-    private static let unanswered: RPCError = RPCError(
-        code: .unavailable,
-        message: "the server has closed the connection before completing the HTTP/2 connection preface")
+    /// The backlog at which the link pauses. NIO reads no socket while it has tasks to run. Cancelled calls never wait
+    /// for a socket, so without a pause a flood of them would keep every response unread.
+    private static let maxBacklog: Int = 1024
+    private static let pause: TimeAmount = .microseconds(100)
 
     let address: String
     private let route: Route
+    private let loop: any EventLoop
     private let disconnected: @Sendable () -> Void
     private let state: Mutex<State> = Mutex(State())
 
@@ -39,6 +38,7 @@ final class Link: Sendable {
         self.address = address
         self.route = route
         self.disconnected = disconnected
+        loop = route.executor.loop
     }
 
     var isAccepted: Bool { state.withLock { $0.isAccepted } }
@@ -51,80 +51,99 @@ final class Link: Sendable {
         state.withLock { $0.receiving }.map { .now - $0 < time } ?? false
     }
 
-    /// Connects, and returns when the connection has closed.
+    /// Connects, and returns when the connection has closed. Cancellation closes the connection.
     /// - Parameter report: called once, when the server has answered or the attempt has failed.
-    func run(report: @escaping @Sendable (Result<Client, any Error>) -> Void) async {
-        let answered: EventLoopPromise<Void> = route.executor.loop.makePromise()
-        do {
-            let transport = try await Transport.wrapping(config: settings) { configure in
-                try await route.connect(to: address) { channel in
-                    channel.eventLoop.makeCompletedFuture { try self.prepare(channel, answered) }
-                        .flatMap { configure(channel) }
-                }
+    func run(report: @escaping @Sendable (Result<Void, any Error>) -> Void) async {
+        let answered: EventLoopPromise<Void> = loop.makePromise()
+        await withTaskCancellationHandler {
+            do {
+                let channel: any Channel = try await route.connect(to: address) { try self.prepare($0, answered) }
+                state.withLock { $0.isAccepted = true }
+                answered.futureResult.whenComplete(report)
+                try? await channel.closeFuture.get()
+            } catch {
+                answered.fail(error)
+                report(.failure(error))
             }
-            state.withLock { $0.isAccepted = true }
-            let client = Client(transport: transport, grpc: GRPCClient(transport: transport))
-            answered.futureResult.whenComplete { report($0.map { client }) }
-            try? await client.grpc.runConnections()
-        } catch {
-            answered.fail(error)
-            report(.failure(error))
+        } onCancel: {
+            abort()
         }
     }
 
-    /// Closes the link once its calls in flight have finished. grpc-swift's own graceful shutdown is not used, because
-    /// it would lose the calls that are waiting for the connection's first frame.
+    /// Has the handler look at a call that is new, has more to send, has room for more responses, or is cancelled.
+    func notify(_ call: Call) {
+        enum Step { case refuse, schedule, pause, nothing }
+        let step: Step = state.withLock { state in
+            guard state.handler != nil else { return .refuse }
+            state.inbox.append(call)
+            guard state.inbox.count == 1 else { return .nothing }
+            guard state.backlog >= Self.maxBacklog else { return .schedule }
+            state.backlog = 0
+            return .pause
+        }
+        switch step {
+        case .refuse: call.end(.closed)
+        case .schedule: loop.execute { self.emptyInbox() }
+        // The pause begins only after the loop has run the tasks that it already has, such as a flush.
+        case .pause: loop.execute { self.loop.scheduleTask(in: Self.pause) { self.emptyInbox() } }
+        case .nothing: break
+        }
+    }
+
+    private func emptyInbox() {
+        let (calls, handler): ([Call], NIOLoopBound<CallHandler>?) = state.withLock { state in
+            state.backlog += state.inbox.count
+            defer { state.inbox = [] }
+            return (state.inbox, state.handler)
+        }
+        handler?.value.attend(to: calls)
+    }
+
+    /// Closes the link once its calls in flight have finished.
     func retire() { end { $0.drain() } }
 
-    func abort() { end { $0.abort() } }
+    func abort() { end { $0.abort(CallError.closed) } }
 
-    private func end(_ how: @escaping @Sendable (Keepalive) -> Void) {
-        let channel: (any Channel)? = state.withLock { state in
+    private func end(_ how: @escaping @Sendable (CallHandler) -> Void) {
+        let handler: NIOLoopBound<CallHandler>? = state.withLock { state in
             state.isRetired = true
-            return state.channel
+            return state.handler
         }
-        guard let channel else { return }
-        channel.eventLoop.execute { (try? channel.pipeline.syncOperations.handler(type: Keepalive.self)).map(how) }
-    }
-
-    private var settings: Transport.Config {
-        .defaults { settings in
-            settings.connection.keepalive = nil
-            // Flush coalescing is off, because its timer would delay every call that is sent alone.
-            settings.connection.flushCoalescing = nil
-            settings.http2.authority = route.authority
-            settings.http2.maxFrameSize = FrameFilter.maxFrameBytes
-            settings.channelDebuggingCallbacks.onCreateHTTP2Stream = { [isSecure = route.isSecure] stream in
-                stream.eventLoop.makeCompletedFuture { try CallStream.install(on: stream, isSecure: isSecure) }
-            }
-        }
+        if let handler { loop.execute { how(handler.value) } }
     }
 
     private func prepare(_ channel: any Channel, _ answered: EventLoopPromise<Void>) throws {
-        try state.withLock { state in
-            if state.isRetired { throw CancellationError() }
-            state.channel = channel
-        }
         var hasWorked: Bool = false
-        let keepalive = Keepalive(route.configuration) { [self] event in
+        let handler = CallHandler(route) { [self] event in
             switch event {
             case .established:
                 hasWorked = true
                 state.withLock { $0.connected = .now }
                 answered.succeed()
-            case .receiving: state.withLock { $0.receiving = .now }
+            case .read(let isInsideMessage):
+                state.withLock { state in
+                    state.backlog = 0
+                    if isInsideMessage { state.receiving = .now }
+                }
             case .draining: state.withLock { $0.connected = nil }
             case .closed(let error):
-                let isRetired: Bool = state.withLock { state in
-                    state.channel = nil
+                let (isRetired, calls): (Bool, [Call]) = state.withLock { state in
+                    state.handler = nil
                     state.connected = nil
-                    return state.isRetired
+                    defer { state.inbox = [] }
+                    return (state.isRetired, state.inbox)
                 }
                 if hasWorked, !isRetired { disconnected() }
-                answered.fail(error ?? Self.unanswered)
+                answered.fail(error ?? CallHandler.unanswered)
+                for call in calls { call.end(.closed) }
             }
         }
-        try channel.pipeline.syncOperations.addHandler(keepalive)
+        try handler.install(on: channel)
+        let bound: NIOLoopBound<CallHandler> = NIOLoopBound(handler, eventLoop: loop)
+        try state.withLock { state in
+            if state.isRetired { throw CancellationError() }
+            state.handler = bound
+        }
         try route.wrap(channel)
     }
 }

@@ -1,6 +1,4 @@
 internal import Base
-internal import GRPCCore
-internal import GRPCNIOTransportHTTP2Posix
 internal import Logging
 internal import NIOCore
 internal import NIOPosix
@@ -67,18 +65,11 @@ struct Route: Sendable {
         if url.isUnixSocket || IPAddress.isValid(host) { return reply(.success([host])) }
         if let resolver = configuration.resolver { return reply(Result { try resolver(host) }) }
         #if os(Linux)
-            // grpc-swift's resolver is avoided: it has one queue per process, so one hanging lookup blocks all others.
             NameService.system.addresses.ask(host) { reply($0.mapError { $0 }) }
         #else
-            Task {
-                do {
-                    let names = NameResolvers.DNS().resolver(for: .init(host: host, port: nil)).names
-                    let found = try await names.first { _ in true }?.endpoints.flatMap(\.addresses) ?? []
-                    reply(.success(found.compactMap { $0.ipv4?.host ?? $0.ipv6?.host }))
-                } catch {
-                    reply(.failure(error))
-                }
-            }
+            let resolver = NIORandomizedDNSResolver(loop: executor.loop)
+            resolver.initiateAAAAQuery(host: host, port: 0).and(resolver.initiateAQuery(host: host, port: 0))
+                .whenComplete { found in reply(found.map { ($0 + $1).compactMap(\.ipAddress) }) }
         #endif
     }
 
@@ -93,14 +84,16 @@ struct Route: Sendable {
 
     /// Opens a connection.
     /// - Parameter address: an address that ``lookUp(_:)`` has returned.
-    func connect<Output: Sendable>(
-        to address: String, _ prepare: @escaping @Sendable (any Channel) -> EventLoopFuture<Output>
-    ) async throws -> Output {
+    /// - Parameter prepare: adds the handlers to the channel, before it connects.
+    func connect(to address: String, _ prepare: @escaping @Sendable (any Channel) throws -> Void) async throws
+        -> any Channel
+    {
         let remote: NIOCore.SocketAddress =
             url.isUnixSocket
             ? try .init(unixDomainSocketPath: address) : try .init(ipAddress: address, port: target.port)
         return try await ClientBootstrap(group: executor.loop).connectTimeout(TimeAmount(configuration.connectTimeout))
-            .connect(to: remote, channelInitializer: prepare)
+            .channelInitializer { channel in channel.eventLoop.makeCompletedFuture { try prepare(channel) } }
+            .connect(to: remote).get()
     }
 
     /// Adds the handlers for TLS and for the proxy tunnel in front of the channel's existing handlers.

@@ -1,18 +1,17 @@
 internal import CoreMetrics
-internal import GRPCCore
 internal import Synchronization
 internal import Tracing
 
 /// Records the tracing spans and the metrics of a client. Neither contains keys or values.
 final class Telemetry: Sendable {
-    private struct Call: Hashable {
+    private struct Series: Hashable {
         let method: String
         let outcome: String
     }
 
     private struct Headers: Injector {
         func inject(_ value: String, forKey key: String, into metadata: inout Metadata) {
-            metadata.addString(value, forKey: key)
+            metadata.addTraceField(key, value)
         }
     }
 
@@ -22,12 +21,15 @@ final class Telemetry: Sendable {
     /// The tracer for the client's spans; nil if the program does not use tracing.
     private let tracer: (any Tracer)?
     private let factory: any MetricsFactory
-    private let timers: Mutex<[Call: CoreMetrics.Timer]> = Mutex([:])
+    /// Whether the program uses tracing or metrics.
+    private let isObserved: Bool
+    private let timers: Mutex<[Series: CoreMetrics.Timer]> = Mutex([:])
 
     init(_ configuration: EtcdClient.Configuration) {
         let tracer = configuration.tracer ?? InstrumentationSystem.tracer
         self.tracer = tracer is NoOpTracer ? nil : tracer
         factory = configuration.metrics ?? MetricsSystem.factory
+        isObserved = self.tracer != nil || !(factory is NOOPMetricsHandler)
         retries = Counter(label: "martlet_client_retries_total", factory: factory)
         watchInterruptions = Counter(label: "martlet_client_watch_interruptions_total", factory: factory)
         lostLeases = Counter(label: "martlet_client_leases_lost_total", factory: factory)
@@ -35,6 +37,7 @@ final class Telemetry: Sendable {
 
     /// Runs `call`, and records one span and one duration that cover all its attempts.
     func observing<Result>(_ method: String, _ call: () async throws -> Result) async throws -> Result {
+        guard isObserved else { return try await call() }
         let start = ContinuousClock.now
         let span = tracer?.startSpan("etcdserverpb.\(method)", ofKind: .client)
         span?.updateAttributes {
@@ -44,7 +47,8 @@ final class Telemetry: Sendable {
         var outcome = "ok"
         defer {
             span?.end()
-            timer(of: Call(method: method, outcome: outcome)).recordNanoseconds(Int64((.now - start) / .nanoseconds(1)))
+            timer(of: Series(method: method, outcome: outcome)).recordNanoseconds(
+                Int64((.now - start) / .nanoseconds(1)))
         }
         do {
             guard let span else { return try await call() }
@@ -66,14 +70,14 @@ final class Telemetry: Sendable {
         }
     }
 
-    private func timer(of call: Call) -> CoreMetrics.Timer {
+    private func timer(of series: Series) -> CoreMetrics.Timer {
         timers.withLock { timers in
-            if let known = timers[call] { return known }
+            if let known = timers[series] { return known }
             let timer = CoreMetrics.Timer(
                 label: "martlet_client_call_duration_seconds",
-                dimensions: [("method", call.method), ("outcome", call.outcome)], preferredDisplayUnit: .seconds,
+                dimensions: [("method", series.method), ("outcome", series.outcome)], preferredDisplayUnit: .seconds,
                 factory: factory)
-            timers[call] = timer
+            timers[series] = timer
             return timer
         }
     }

@@ -1,5 +1,4 @@
 internal import CoreMetrics
-internal import GRPCCore
 internal import Logging
 package import MartletEtcdProto
 internal import SwiftProtobuf
@@ -154,7 +153,7 @@ extension EtcdClient {
                     firstLimit: batch.leaseLifetimes.map(\.attemptTimeout).max(),
                     isUrgent: true
                 ) { attempt in
-                    do { try await renew(batch, in: attempt) } catch let status as RPCError {
+                    do { try await renew(batch, in: attempt) } catch let status as CallError {
                         connections.renewals.note(AttemptFailure(status, from: attempt.endpoint.name).error, in: batch)
                         throw status
                     }

@@ -15,6 +15,9 @@ public struct ByteString: Sendable, Hashable, Comparable, ExpressibleByStringInt
     /// Creates a byte string from a sequence of bytes.
     public init(bytes: some Sequence<UInt8>) { data = bytes as? Data ?? Data(bytes) }
 
+    /// Wraps the bytes of a message without the dynamic cast that the public initializer needs.
+    init(bytes: Data) { data = bytes }
+
     public init(stringLiteral text: String) { self.init(text) }
 
     /// Encodes a value as JSON with sorted keys, so that equal values have equal bytes.
@@ -42,7 +45,9 @@ public struct ByteString: Sendable, Hashable, Comparable, ExpressibleByStringInt
     public static func < (a: ByteString, b: ByteString) -> Bool { a.data.lexicographicallyPrecedes(b.data) }
 
     /// Returns the concatenation of two byte strings.
-    public static func + (a: ByteString, b: ByteString) -> ByteString { ByteString(bytes: a.data + b.data) }
+    public static func + (a: ByteString, b: ByteString) -> ByteString {
+        a.data.isEmpty ? b : ByteString(bytes: a.data + b.data)
+    }
 }
 
 /// A single key or a contiguous range of keys. A string literal stands for a single key.

@@ -107,7 +107,7 @@ final class SharedWatches: Sendable {
                 }
             }
         } catch {
-            failure = error as? ClientError ?? ClientError(.unavailable, innermostCause(of: error))
+            failure = error as? ClientError ?? ClientError(.unavailable, "\(error)")
         }
         guard failure.isTransient else { return change { $0.table.failed(stream, failure) } }
         guard (try? await Task.sleep(until: earliestEnd)) != nil, !Task.isCancelled else { return }
@@ -125,7 +125,7 @@ final class SharedWatches: Sendable {
         try await attempt.stream("Watch/Watch", isTimed: false, isResumable: true) { write in
             for await request in requests {
                 if case .createRequest = request.requestUnion { attempt.expectResponse(true) }
-                try await write(request)
+                try write(request)
             }
         } receive: { [self] (response: Etcdserverpb_WatchResponse) in
             if response.created { attempt.expectResponse(false) }

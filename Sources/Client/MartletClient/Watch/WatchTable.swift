@@ -1,4 +1,3 @@
-internal import GRPCCore
 package import MartletEtcdProto
 internal import NIOCore
 internal import SwiftProtobuf

@@ -25,12 +25,9 @@ struct ClientCall {
     /// trailers.
     var headerListBytes = 0
 
-    private var httpStatus: UInt16?
-    private var isGRPC = false
+    private var headers = ResponseHeaders()
     private var encoding = MessageEncoding.identity
     private var unknownEncoding: String?
-    private var statusCode: UInt8?
-    private var statusMessage: [UInt8] = []
 
     /// - Parameter message: the only message of a unary call, or nil for a streaming call, which sends its messages
     ///   later.
@@ -42,34 +39,19 @@ struct ClientCall {
     }
 
     mutating func receiveHeader(name: some RandomAccessCollection<UInt8>, value: some RandomAccessCollection<UInt8>) {
-        switch name.count {
-        case 7 where name.elementsEqual(":status".utf8):
-            httpStatus = UInt16(String(decoding: value, as: UTF8.self))
-        case 12 where name.elementsEqual("content-type".utf8):
-            isGRPC = value.starts(with: "application/grpc".utf8)
-        case 11 where name.elementsEqual("grpc-status".utf8):
-            // An invalid code counts as "unknown", as in grpc-go.
-            statusCode = UInt8(String(decoding: value, as: UTF8.self)) ?? GRPCStatus.unknown
-        case 12 where name.elementsEqual("grpc-message".utf8):
-            statusMessage = Array(value)
-        case 13 where name.elementsEqual("grpc-encoding".utf8):
-            if value.elementsEqual("gzip".utf8) {
-                encoding = .gzip
-            } else if !value.elementsEqual("identity".utf8) {
-                unknownEncoding = String(decoding: value, as: UTF8.self)
-            }
-        default:
-            break
+        guard name.count == 13, name.elementsEqual("grpc-encoding".utf8) else {
+            return headers.receive(name: name, value: value)
+        }
+        if value.elementsEqual("gzip".utf8) {
+            encoding = .gzip
+        } else if !value.elementsEqual("identity".utf8) {
+            unknownEncoding = String(decoding: value, as: UTF8.self)
         }
     }
 
     /// Returns the server's status, or, if it sent none, a status derived from how the stream was closed.
     /// - Parameter error: the HTTP/2 error code with which the stream was reset, or 0 if it ended normally.
-    func status(error: UInt32) -> GRPCStatus {
-        guard let code = statusCode else { return statusOfFailedTransport(error) }
-        if code == GRPCStatus.ok { return .success }
-        return GRPCStatus(code: code, message: PercentEncoding.decode(statusMessage))
-    }
+    func status(error: UInt32) -> GRPCStatus { headers.status ?? headers.httpFailure ?? .reset(error) }
 
     /// Processes bytes of a streamed response.
     /// - Returns: the messages that are complete.
@@ -109,30 +91,5 @@ struct ClientCall {
         } catch {
             return .failure(error)
         }
-    }
-
-    /// Derives a gRPC status from the HTTP status or the reset code. The mappings are those of
-    /// <https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md> and of gRPC's description of HTTP/2.
-    private func statusOfFailedTransport(_ error: UInt32) -> GRPCStatus {
-        if let httpStatus, httpStatus != 200 || !isGRPC {
-            let code =
-                switch httpStatus {
-                case 400: GRPCStatus.internal
-                case 401: GRPCStatus.unauthenticated
-                case 403: UInt8(7)
-                case 404: GRPCStatus.unimplemented
-                case 429, 502, 503, 504: GRPCStatus.unavailable
-                default: GRPCStatus.unknown
-                }
-            return GRPCStatus(code: code, message: "unexpected HTTP status code received from server: \(httpStatus)")
-        }
-        let code =
-            switch error {
-            case ErrorCode.refusedStream: GRPCStatus.unavailable
-            case ErrorCode.cancel: GRPCStatus.cancelled
-            case ErrorCode.enhanceYourCalm: GRPCStatus.resourceExhausted
-            default: GRPCStatus.internal
-            }
-        return GRPCStatus(code: code, message: "stream terminated by RST_STREAM with error code: \(error)")
     }
 }

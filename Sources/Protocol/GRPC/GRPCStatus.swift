@@ -13,16 +13,17 @@ public struct GRPCStatus: Error, Equatable, Sendable, CustomStringConvertible {
         self.message = message
     }
 
-    public static let ok: UInt8 = 0
-    public static let cancelled: UInt8 = 1
-    public static let unknown: UInt8 = 2
-    public static let invalidArgument: UInt8 = 3
-    public static let deadlineExceeded: UInt8 = 4
-    public static let resourceExhausted: UInt8 = 8
-    public static let unimplemented: UInt8 = 12
-    public static let `internal`: UInt8 = 13
-    public static let unavailable: UInt8 = 14
-    public static let unauthenticated: UInt8 = 16
+    @inlinable public static var ok: UInt8 { 0 }
+    @inlinable public static var cancelled: UInt8 { 1 }
+    @inlinable public static var unknown: UInt8 { 2 }
+    @inlinable public static var invalidArgument: UInt8 { 3 }
+    @inlinable public static var deadlineExceeded: UInt8 { 4 }
+    @inlinable public static var permissionDenied: UInt8 { 7 }
+    @inlinable public static var resourceExhausted: UInt8 { 8 }
+    @inlinable public static var unimplemented: UInt8 { 12 }
+    @inlinable public static var `internal`: UInt8 { 13 }
+    @inlinable public static var unavailable: UInt8 { 14 }
+    @inlinable public static var unauthenticated: UInt8 { 16 }
 
     package static let success = GRPCStatus(code: ok, message: "")
 

@@ -1,20 +1,24 @@
-package import NIOCore
+public import NIOCore
 
 /// Parses and formats the `grpc-timeout` header, which has one to eight digits and a unit.
-package enum GRPCTimeout {
-    package enum Malformed: Error, Equatable {
+public enum GRPCTimeout {
+    /// The reason why a text is not a timeout.
+    public enum Malformed: Error, Equatable {
         case tooShort, tooLong, unknownUnit, notANumber
     }
 
     /// The units, largest first, in nanoseconds.
-    private static let units: [(letter: UInt8, nanoseconds: Int64)] = [
+    @usableFromInline static let units: [(letter: UInt8, nanoseconds: Int64)] = [
         (UInt8(ascii: "H"), 3_600_000_000_000), (UInt8(ascii: "M"), 60_000_000_000), (UInt8(ascii: "S"), 1_000_000_000),
         (UInt8(ascii: "m"), 1_000_000), (UInt8(ascii: "u"), 1_000), (UInt8(ascii: "n"), 1),
     ]
     /// The longest timeout. Longer ones are clamped to it, so that a deadline cannot overflow.
-    package static let longest = TimeAmount.hours(24 * 365 * 100)
+    public static let longest: TimeAmount = TimeAmount.hours(24 * 365 * 100)
 
-    package static func parse<Value: RandomAccessCollection<UInt8>>(_ value: Value) throws(Malformed) -> TimeAmount {
+    /// Returns the time that the value of a header stands for.
+    @inlinable public static func parse<Value: RandomAccessCollection<UInt8>>(_ value: Value) throws(Malformed)
+        -> TimeAmount
+    {
         guard value.count >= 2 else { throw .tooShort }
         guard value.count <= 9 else { throw .tooLong }
         guard let last = value.last, let unit = units.first(where: { $0.letter == last }) else { throw .unknownUnit }

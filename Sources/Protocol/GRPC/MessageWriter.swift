@@ -1,26 +1,26 @@
-internal import MartletGzip
-package import NIOCore
+public import NIOCore
 
 /// Writes an outgoing message and its 5-byte prefix, split over as many DATA frames as needed.
-package struct MessageWriter {
+public struct MessageWriter {
     /// The size in bytes of the largest message that ``detached()`` copies into its own array. Copying a larger message
     /// would block the event loop for too long.
-    private static let largestDetached = 64 << 10
+    @inlinable static var largestDetached: Int { 64 << 10 }
 
-    private var message: ArraySlice<UInt8>
+    @usableFromInline var message: ArraySlice<UInt8>
     /// The length to write into the message's 5-byte gRPC prefix.
-    private let messageBytes: Int
+    @usableFromInline let messageBytes: Int
     /// The initial value of `sent`. It is 0, or 5 to skip gRPC's message prefix.
-    private let start: Int
-    private var sent: Int
-    private let isCompressed: Bool
+    @usableFromInline let start: Int
+    @usableFromInline var sent: Int
+    @usableFromInline let isCompressed: Bool
 
-    package init(message: ArraySlice<UInt8>) { self.init(piece: message, ofMessage: message.count) }
+    /// Creates a writer for a whole message that is not compressed.
+    @inlinable public init(message: ArraySlice<UInt8>) { self.init(piece: message, ofMessage: message.count) }
 
     /// Creates a writer for one piece of a message, or of a body that is not gRPC.
     /// - Parameter bytes: the length of the whole message, if `piece` is its first piece. Otherwise pass nil, and no
     ///   gRPC prefix is sent.
-    init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?, isCompressed: Bool = false) {
+    @inlinable public init(piece: ArraySlice<UInt8>, ofMessage bytes: Int?, isCompressed: Bool = false) {
         self.isCompressed = isCompressed
         message = piece
         messageBytes = bytes ?? 0
@@ -30,22 +30,25 @@ package struct MessageWriter {
 
     /// Returns a writer with its own copy of the message, so that the larger array which the message was sliced from
     /// can be freed. A large message is not copied.
-    func detached() -> MessageWriter {
+    @inlinable public func detached() -> MessageWriter {
         guard message.count <= Self.largestDetached else { return self }
         var copy = self
         copy.message = Array(message)[...]
         return copy
     }
 
-    package var hasBegun: Bool { sent > start }
+    /// Whether any byte has been written.
+    @inlinable public var hasBegun: Bool { sent > start }
 
-    package var remaining: Int { MessageReader.prefixBytes + message.count - sent }
+    /// The number of bytes that have yet to be written.
+    @inlinable public var remaining: Int { MessageReader.prefixBytes + message.count - sent }
 
     /// The size of the data that this writer sends, including any gRPC prefix. All of it stays in memory until the last
     /// byte has been sent.
-    var bytes: Int { MessageReader.prefixBytes + message.count - start }
+    @inlinable public var bytes: Int { MessageReader.prefixBytes + message.count - start }
 
-    package mutating func write(_ count: Int, to output: inout ByteBuffer) {
+    /// Writes the next `count` bytes, which must not be more than ``remaining``.
+    @inlinable public mutating func write(_ count: Int, to output: inout ByteBuffer) {
         precondition(count <= remaining)
         var left = count
         while left > 0 && sent < MessageReader.prefixBytes {
@@ -65,21 +68,5 @@ package struct MessageWriter {
             output.writeBytes(message[start..<start + left])
             sent += left
         }
-    }
-}
-
-/// A response message, ready to be sent. It is compressed if the request was, and if compression is worth the event
-/// loop's time. gRPC lets a server leave any message uncompressed.
-struct OutgoingPayload {
-    /// The message sizes, in bytes, that are compressed. Smaller messages gain nothing, and a larger one would delay
-    /// the loop's other calls by over 100 ms.
-    private static let compressedSizes: ClosedRange<Int> = 256...(4 << 20)
-
-    let bytes: ArraySlice<UInt8>
-    let isCompressed: Bool
-
-    init(_ message: ArraySlice<UInt8>, encoding: MessageEncoding) {
-        isCompressed = encoding == .gzip && Self.compressedSizes.contains(message.count)
-        bytes = isCompressed ? Gzip.compress(Array(message), isFast: true)[...] : message
     }
 }

@@ -1,43 +1,44 @@
-internal import MartletGzip
-
 /// Assembles one message from the payloads of DATA frames.
 ///
 /// A gRPC message is a prefix of five bytes (compressed flag, length as 32-bit big-endian) and the bytes themselves;
 /// see <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
-package struct MessageReader {
-    package static let prefixBytes = 5
+public struct MessageReader {
+    /// The size of the prefix of each message.
+    @inlinable public static var prefixBytes: Int { 5 }
     /// In a client, a message's buffer grows to at most this multiple of the bytes received. The factor is large
     /// because each growth copies the message so far.
-    private static let growth: Int = 8
+    @inlinable static var growth: Int { 8 }
 
-    private var prefix: UInt64 = 0
-    private var prefixCount = 0
+    @usableFromInline var prefix: UInt64 = 0
+    @usableFromInline var prefixCount: Int = 0
     /// The message length that gRPC's 5-byte prefix announces, or 0 until the prefix is complete.
-    private(set) var length = 0
+    public var length: Int = 0
     /// The part of the message received so far.
-    package private(set) var bytes: [UInt8] = []
+    public var bytes: [UInt8] = []
     /// True if bytes were received after the end of the message.
-    package private(set) var hasSurplus = false
+    public var hasSurplus: Bool = false
     /// The buffer size that the server's memory limits allow for this message, or nil in a client. If more bytes
     /// arrive, the buffer grows to only 1.25 times their number.
-    var allowance: Int?
+    public var allowance: Int?
 
-    package init() {}
+    /// Creates a reader that has received nothing.
+    @inlinable public init() {}
 
     /// The first byte of gRPC's message prefix: 0 for an uncompressed message, 1 for a compressed one. Other values are
     /// invalid.
-    package var format: UInt8 { UInt8(truncatingIfNeeded: prefix >> 32) }
+    @inlinable public var format: UInt8 { UInt8(truncatingIfNeeded: prefix >> 32) }
     /// True if no byte has been received.
-    package var isEmpty: Bool { prefixCount == 0 }
-    package var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
+    @inlinable public var isEmpty: Bool { prefixCount == 0 }
+    /// True if the prefix and all bytes that it announces have been received.
+    @inlinable public var isComplete: Bool { prefixCount == Self.prefixBytes && bytes.count == length }
     /// The bytes of memory that the partly received message takes. This is its buffer's capacity, because the unwritten
     /// part is allocated too.
-    package var heldBytes: Int { bytes.capacity }
+    @inlinable public var heldBytes: Int { bytes.capacity }
 
     /// Appends the next received bytes to the message.
     /// - Returns: the length that the message's prefix announces, if it exceeds `limit`. The rest of the message need
     ///   not be received then.
-    package mutating func append<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int) -> Int?
+    @inlinable public mutating func append<Chunk: RandomAccessCollection<UInt8>>(_ chunk: Chunk, limit: Int) -> Int?
     where Chunk.Index == Int {
         var index = chunk.startIndex
         let tooLarge = append(chunk, from: &index, limit: limit)
@@ -47,7 +48,7 @@ package struct MessageReader {
 
     /// Appends the bytes from `index` on that belong to this message, and advances `index` past them.
     /// - Returns: the length that the message's prefix announces, if it exceeds `limit`.
-    package mutating func append<Chunk: RandomAccessCollection<UInt8>>(
+    @inlinable public mutating func append<Chunk: RandomAccessCollection<UInt8>>(
         _ chunk: Chunk, from index: inout Int, limit: Int
     ) -> Int? where Chunk.Index == Int {
         if prefixCount < Self.prefixBytes {
@@ -73,48 +74,17 @@ package struct MessageReader {
         }
         return nil
     }
-
-    /// The complete message, decompressed if need be.
-    /// - Parameters:
-    ///   - encoding: the `grpc-encoding` of the headers.
-    ///   - limit: the most bytes that decompression may give.
-    package consuming func message(encoding: MessageEncoding, limit: Int) throws(GRPCStatus) -> [UInt8] {
-        switch format {
-        case 0:
-            return bytes
-        case 1:
-            guard encoding == .gzip else {
-                throw GRPCStatus(
-                    code: GRPCStatus.internal, message: "grpc: compressed flag set with identity or empty encoding")
-            }
-            do throws(Gzip.Failure) {
-                return try Gzip.decompress(bytes, limit: limit)
-            } catch {
-                switch error {
-                case .tooLarge(let size):
-                    throw .messageTooLarge(size, limit: limit)
-                case .corrupt(let reason):
-                    throw GRPCStatus(
-                        code: GRPCStatus.internal, message: "grpc: failed to decompress the received message: \(reason)"
-                    )
-                }
-            }
-        default:
-            throw GRPCStatus(
-                code: GRPCStatus.internal, message: "grpc: received unexpected payload format \(format)")
-        }
-    }
-}
-
-/// The compression format of the gRPC messages that have their compressed flag set.
-package enum MessageEncoding {
-    case identity
-    case gzip
 }
 
 extension GRPCStatus {
+    /// Returns the status for a message of `size` bytes that exceeds `limit`, worded as in grpc-go.
     package static func messageTooLarge(_ size: Int, limit: Int) -> GRPCStatus {
         GRPCStatus(
             code: resourceExhausted, message: "grpc: received message larger than max (\(size) vs. \(limit))")
+    }
+
+    /// Returns the status for a message whose prefix begins with a byte that the receiver does not accept.
+    package static func unexpectedFormat(_ format: UInt8) -> GRPCStatus {
+        GRPCStatus(code: `internal`, message: "grpc: received unexpected payload format \(format)")
     }
 }

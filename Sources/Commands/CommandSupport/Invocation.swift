@@ -61,6 +61,7 @@ package struct Invocation {
 
     /// Takes the global flags from variables such as `ETCDCTL_DIAL_TIMEOUT`.
     package mutating func readEnvironment(_ environment: [String: String], prefix: String) throws {
+        guard environment.keys.contains(where: { $0.hasPrefix(prefix) }) else { return }
         for name in Self.kinds(of: syntax.globals).keys.sorted() {
             let variable: String = prefix + name.uppercased().replacing("-", with: "_")
             guard let value = environment[variable] else { continue }
@@ -75,8 +76,11 @@ package struct Invocation {
     }
 
     /// The rewritten command line, to be passed to `parseAsRoot`.
-    package var arguments: [String] {
-        if wantsHelp || !command.configuration.subcommands.isEmpty { return path + ["--help"] }
+    package var arguments: [String] { path + (commandArguments ?? ["--help"]) }
+
+    /// The part of the rewritten command line that follows the command's name; nil if help is to be shown.
+    var commandArguments: [String]? {
+        if wantsHelp || !command.configuration.subcommands.isEmpty { return nil }
         var values: [String: String] = [:]
         for (name, value) in settings {
             values[name] = kinds[name] == .list ? values[name].map { "\($0),\(value)" } ?? value : value
@@ -85,7 +89,7 @@ package struct Invocation {
             if kinds[name] == .flag { return value == "true" ? ["--\(name)"] : [] }
             return value.isEmpty ? ["--\(name)", ""] : ["--\(name)=\(value)"]
         }
-        return path + options + (operands.isEmpty ? [] : ["--"] + operands.map { Bytes($0).argument })
+        return options + (operands.isEmpty ? [] : ["--"] + operands.map { Bytes($0).argument })
     }
 
     private static func isFlag(_ word: [UInt8]) -> Bool { word.count > 1 && word[0] == UInt8(ascii: "-") }

@@ -30,6 +30,10 @@ package enum Terminal {
     package static func parse<Root: ParsableCommand>(
         _ invocation: Invocation, as root: Root.Type
     ) throws -> any ParsableCommand {
+        // Parsing from the root loads every command, which takes longer than a put. Only help and errors need it.
+        if let arguments = invocation.commandArguments, let command = try? invocation.command.parseAsRoot(arguments) {
+            return command
+        }
         do {
             var command: any ParsableCommand = try root.parseAsRoot(invocation.arguments)
             // For `--help` the parser returns its own help command, which throws the help text when it is run.

@@ -58,9 +58,11 @@ internal import NIOCore
                 martlet_ignore_stray_signals()
             }
             if let command = command as? any ClientCommand {
-                NIOSingletons.groupLoopCountSuggestion = Parallelism.threads
-                NIOSingletons.blockingPoolThreadCountSuggestion = max(2, Parallelism.threads)
-                martlet_require_threads(Int32(2 * Parallelism.threads + singleThreads))
+                // Each of these commands makes one call, so more event loops would only slow its start.
+                let threads: Int = command is Put || command is Get || command is Del ? 1 : Parallelism.threads
+                NIOSingletons.groupLoopCountSuggestion = threads
+                NIOSingletons.blockingPoolThreadCountSuggestion = max(2, threads)
+                martlet_require_threads(Int32(2 * threads + singleThreads))
                 try await command.run(Session(command.globals, invocation))
             } else {
                 try command.run()

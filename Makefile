@@ -196,12 +196,14 @@ $(KUBECTL):
 	micromamba create --quiet --yes --prefix $(CURDIR)/.build/peers/kubectl --channel conda-forge kubernetes-client
 
 .PHONY: kubernetes
-kubernetes: build peers seaweedfs $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd, a hanging disk, a restore and a full store (needs micromamba)
+kubernetes: build peers seaweedfs $(KUBE_APISERVER) $(KUBECTL) ## kube-apiserver through leader kills, a swap with etcd, a hanging disk, a restore, a full store and as a tenant (needs root and micromamba)
 	Tests/Systems/kubernetes .build/release/martlet "$${MARTLET_ETCD37:-$$(cat .build/peers/etcd-3.5.path)}/etcd" $(KUBE_APISERVER)
 	Tests/Systems/kubernetes --hang .build/release/martlet - $(KUBE_APISERVER)
 	@command -v age-keygen >/dev/null || .ci/deps age
 	Tests/Systems/kubernetes-backup .build/release $(KUBE_APISERVER) $(KUBECTL) .build/peers/seaweedfs/bin/weed
 	Tests/Systems/kubernetes-full .build/release $(KUBE_APISERVER) $(KUBECTL)
+	@command -v ip >/dev/null || .ci/deps iproute2
+	Tests/Systems/kubernetes-tenants .build/release $(KUBE_APISERVER) $(KUBECTL) .build/peers/python/bin/patroni
 
 HELM := .build/peers/helm/bin/helm
 $(HELM):

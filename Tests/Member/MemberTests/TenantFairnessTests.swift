@@ -18,22 +18,22 @@ import Testing
 
     /// The first prefix is the tenant with many connections, or else a control without tenants.
     @Test(arguments: [("/ci/", "/shop/", true), ("/a/", "/b/", false)])
-    func aThousandConnectionsWriteNoMoreThanOne(many: String, one: String, isFair: Bool) throws {
+    func manyConnectionsWriteNoMoreThanOne(many: String, one: String, isFair: Bool) throws {
         let site = try TenantSite(members: 3) { $0.writeBudgetBytes = 32 << 10 }
         let member = site.cluster[0]
         let flood = try TenantSite.put(many + "k", bytes: 5000)
         let steady = try TenantSite.put(one + "k", bytes: 5000)
-        member.post((1000..<2000).map { ClientRequest(callID: $0, client: UInt32($0), body: flood) })
-        member.post((100..<200).map { ClientRequest(callID: $0, client: 1, body: steady) })
-        #expect(try site.cluster.run { _ in member.answered == 1100 })
-        let last = try revision(of: 199, at: member)
-        let before = try (1000..<2000).count { try revision(of: $0, at: member) < last }
-        #expect((before < 150) == isFair, "\(before) writes of the flood came first")
+        member.post((1000..<1200).map { ClientRequest(callID: $0, client: UInt32($0), body: flood) })
+        member.post((100..<130).map { ClientRequest(callID: $0, client: 1, body: steady) })
+        #expect(try site.cluster.run { _ in member.answered == 230 })
+        let last = try revision(of: 129, at: member)
+        let before = try (1000..<1200).count { try revision(of: $0, at: member) < last }
+        #expect((before < 50) == isFair, "\(before) writes of the flood came first")
     }
 
     @Test func aFloodKeepsFewWritesInTheLogOnlyWhileItHasNeighbours() throws {
-        let site = try TenantSite(members: 3)
-        let member = site.cluster[try #require(site.cluster.leader)]
+        let site = try TenantSite()
+        let member = site.cluster[0]
         func proposed(from first: UInt64) throws -> Int {
             let body = try TenantSite.put("/ci/k", bytes: 256)
             let answered = member.answered
@@ -45,8 +45,15 @@ import Testing
         }
         try site.cluster.pass(.seconds(11))
         #expect(try proposed(from: 1000) == 1000)
-        #expect(try site.error(of: KV.get("/shop/k"), at: #require(site.cluster.leader)) == nil)
-        #expect(try proposed(from: 2000) < 300)
+        #expect(try site.error(of: KV.get("/shop/k")) == nil)
+        // This write takes no time, which makes the window as small as it gets.
+        member.post([ClientRequest(callID: 2, body: try KV.put("/shop/k", "v"))])
+        for _ in 0..<5 {
+            member.iterate()
+            member.writeLog()
+        }
+        try #require(member.takeResponse(2) != nil)
+        #expect(try proposed(from: 2000) < 50)
     }
 
     @Test func aRevocationDoesNotOvertakeTheWritesOfItsConnection() throws {

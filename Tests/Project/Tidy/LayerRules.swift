@@ -19,7 +19,7 @@ struct LayerRules {
     static let pure: Set<String> = [
         "MartletAdmission", "MartletProtoJSON", "RaftCore", "MartletRaftProto", "MartletBackend", "MartletMVCC",
         "MartletWatch", "MartletLeasing", "MartletIntegrity", "MartletAuth", "MartletApply", "MartletMemberCore",
-        "MartletTenancy",
+        "MartletTenancy", "MartletUsage",
     ]
 
     /// A pure module may depend on other pure modules and on these, which do I/O only through `Platform`'s protocols.

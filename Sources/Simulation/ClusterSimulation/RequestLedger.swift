@@ -25,7 +25,7 @@ package struct RequestLedger {
     package mutating func accept(_ requests: [ClientRequest]) {
         for request in requests {
             switch request.body {
-            case .cancel, .watch: continue
+            case .cancel, .withdraw, .watch: continue
             default:
                 open[request.callID, default: 0] += 1
                 openCount += 1

@@ -103,6 +103,10 @@ import Testing
         try site.define(Tenant(name: "ci", prefix: "/ci/", maxBytes: 1000))
         #expect(try site.put("/ci/0", bytes: 10_100) == nil)
         #expect(try site.put("/ci/new", bytes: 1) == .noSpace)
+        let refused = try #require(try (1..<200).first { try site.put("/ci/0", bytes: 10_000 + 1000 * $0) != nil })
+        try site.define(Tenant(name: "ci", prefix: "/ci/", maxBytes: 1000, writeRate: 1 << 30))
+        #expect(
+            try site.put("/ci/0", bytes: 10_000 + 1000 * refused) == .noSpace, "only a new limit gives a new allowance")
     }
 
     // MARK: Definitions
@@ -171,6 +175,48 @@ import Testing
         try site.define(Tenant(name: "ci", prefix: "/ci/"))
         #expect(try site.cluster.run(upTo: .seconds(1)) { _ in member.responses[4] != nil })
         #expect(try site.usage(of: "ci").keys == 2)
+    }
+
+    @Test func aWithdrawalEndsOnlyAWriteThatWaitsForItsRate() throws {
+        let site = try TenantSite(writeRate: 100)
+        let member = site.cluster[0]
+        #expect(try site.put("/ci/large", bytes: 100_000) == nil)
+        member.post([
+            ClientRequest(callID: 2, body: try KV.put("/ci/k", "v")), ClientRequest(callID: 2, body: .withdraw),
+            ClientRequest(callID: 3, body: try KV.put("/shop/k", "v")), ClientRequest(callID: 3, body: .withdraw),
+        ])
+        #expect(try site.cluster.run { _ in member.answered == 2 })
+        #expect(member.responses[2] == .failure(.canceled))
+        #expect(try site.usage(of: "ci").keys == 1 && site.usage(of: "shop").keys == 1)
+    }
+
+    @Test func aTenantInDebtCanDelete() throws {
+        let site = try TenantSite(writeRate: 100)
+        #expect(try site.put("/ci/large", bytes: 100_000) == nil)
+        site.cluster[0].post([ClientRequest(callID: 2, client: 9, body: try KV.put("/ci/k", "v"))])
+        #expect(try site.error(of: KV.delete(from: "/ci/", to: "/ci0")) == nil)
+        #expect(try site.usage(of: "ci").keys == 0 && site.usage(of: "ci").waitingWrites == 1)
+    }
+
+    @Test func putsThatKeepTheirValueCountWithIt() throws {
+        let site = try TenantSite(members: 3, writeRate: 100_000)
+        #expect(try site.put("/ci/k", bytes: 100_000) == nil)
+        let request = Etcdserverpb_PutRequest.with { ($0.key, $0.ignoreValue) = (Data("/ci/k".utf8), true) }
+        site.cluster[0].post(
+            try (100..<200).map { ClientRequest(callID: $0, body: .put(try request.serializedBytes())) })
+        try site.cluster.pass(.seconds(5))
+        #expect((4...7).contains(site.cluster[0].answered))
+    }
+
+    @Test(arguments: [false, true]) func aConnectionOfSeveralTenantsIsRefusedBeforeItIsPushedBack(isShared: Bool) throws
+    {
+        let site = try TenantSite(writeRate: 1) { $0.clientMemoryBytes = 32 << 20 }
+        #expect(try site.put("/ci/first", bytes: 1000) == nil)
+        if isShared { #expect(try site.put("/shop/k", bytes: 1) == nil) }
+        let body = try TenantSite.put("/ci/k", bytes: 100_000)
+        site.cluster[0].post((100..<130).map { ClientRequest(callID: $0, body: body) })
+        try site.cluster.step()
+        #expect(try site.usage(of: "ci").waitingWrites == (isShared ? 10 : 30))
     }
 
     @Test func aMemberThatHasLaggedDoesNotMakeTheTenantPayTwice() throws {

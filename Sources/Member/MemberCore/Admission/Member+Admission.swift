@@ -97,7 +97,9 @@ extension Member {
         let cost: Int = WriteBudget.cost(of: message.count)
         let client = ClientKey(sink: sink, client: request.client)
         let party: Party = context.tenants.isEmpty ? .outside : party(of: request, kind, message, from: client)
-        guard mustWait(cost, of: client, in: party) else { return nil }
+        guard mustWait(cost, of: client, in: party), !passesRate(kind, message, cost, of: client, in: party) else {
+            return nil
+        }
         if party == .outside || isPermitted(request) { return (party, cost) }
         return mustWait(cost, of: client, in: .outside) ? (.outside, cost) : nil
     }
@@ -111,16 +113,29 @@ extension Member {
             || admission.awaitingBudget.contains(client, in: party)
     }
 
+    /// Returns whether a small write that puts nothing may pass the writes that wait for their tenant's rate. The rate
+    /// counts only puts, and a tenant in debt must still be able to clean up and to release its locks.
+    private func passesRate(
+        _ kind: ProposalKind, _ message: [UInt8], _ cost: Int, of client: ClientKey, in party: Party
+    ) -> Bool {
+        party != .outside && kind != .put && !isWithinRate(party) && isWithinWindow(party)
+            && admission.writeBudget.isSmall(cost) && !isApplyBehind
+            && !admission.awaitingBudget.contains(client, in: party)
+            && (try? KeyWrites(kind, message))?.hasPuts == false
+    }
+
     private func awaitTurn(_ request: consuming ClientRequest, in party: Party, _ cost: Int, from sink: SinkID) {
-        if admission.awaitingBudget.isFull(party, budget: context.configuration.clientMemoryBytes) {
+        let address = request.address(at: sink)
+        let isShared: Bool = party != .outside && context.tenants.isShared(address.client)
+        if admission.awaitingBudget.isFull(party, budget: context.configuration.clientMemoryBytes, isShared: isShared) {
             context.tenants[party]?.refusedForRate += 1
             return turnAway(request, context.refusal(.requestMemory), from: sink)
         }
-        // Waiting for a rate is no sign of trouble, so only the client's deadline ends it.
-        if context.tenants[party]?.rateLimit == nil {
+        // Waiting for a rate is no sign of trouble, so only the client's deadline ends it. A lease request is an
+        // exception, because the member does not learn when its client gives up.
+        if context.tenants[party]?.rateLimit == nil || !request.body.changesKeys && request.deadline == nil {
             request.deadline = min(request.deadline ?? context.requestLimit, context.requestLimit)
         }
-        let address = request.address(at: sink)
         let id = context.pending.insert(
             PendingRequest(
                 address, .writeBudget(since: context.now), until: request.deadline ?? PendingRequest.noDeadline))
@@ -182,7 +197,7 @@ extension ClientRequest {
     fileprivate func mayExceedLimit(in state: MemberState) -> Bool {
         if case .hold = state.admission(of: self) { return false }
         switch body {
-        case .cancel, .probe(false), .watch(.changes), .watch(.leave), .status, .rangePart: return true
+        case .cancel, .withdraw, .probe(false), .watch(.changes), .watch(.leave), .status, .rangePart: return true
         default: return false
         }
     }

@@ -61,11 +61,17 @@ struct WritesAwaitingBudget {
     /// Returns the tenant in whose queue a connection's newest write waits, or the party of the keys outside.
     func party(of client: ClientKey) -> Party { partiesOfClients[client]?.party ?? .outside }
 
+    /// Returns the tenant in whose queue a request waits, or the party of the keys outside if it is in no such queue.
+    func party(of id: PendingID) -> Party { partiesOfWrites[id.slot] ?? .outside }
+
     /// Returns whether a tenant's waiting writes hold so much memory that it may queue no more. All tenants together
     /// stay below half of the budget, so the others' requests do not wait for memory. One tenant alone gets a third,
     /// which is more than one connection's share, so that a lone connection is pushed back and not refused.
-    func isFull(_ party: Party, budget: Int) -> Bool {
-        party != .outside && lanes[party].map { $0.writes.memory >= 2 * (budget / 2 - memory) } ?? false
+    /// - Parameter isShared: Whether the write's connection also carries other tenants. They would be pushed back with
+    ///   it, so it is refused well within its share.
+    func isFull(_ party: Party, budget: Int, isShared: Bool) -> Bool {
+        guard party != .outside, let own = lanes[party]?.writes.memory else { return false }
+        return own >= 2 * (budget / 2 - memory) || isShared && own >= budget / 32
     }
 
     /// Adds a write after the earlier writes of its client in that party. Takes O(log n).
@@ -83,7 +89,7 @@ struct WritesAwaitingBudget {
 
     /// Removes a write that has ended, and returns its party. Takes O(log n).
     mutating func remove(_ id: PendingID) -> Party {
-        let party: Party = partiesOfWrites[id.slot] ?? .outside
+        let party: Party = party(of: id)
         guard let write = lanes[party]?.writes.remove(id) else { preconditionFailure("a write is in no queue") }
         forget(write, of: party)
         return party

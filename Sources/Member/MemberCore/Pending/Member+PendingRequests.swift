@@ -17,6 +17,14 @@ extension Member {
         end(id, request, with: .canceled)
     }
 
+    /// Ends a write that waits in the queue of a tenant with a rate. Any other request goes on.
+    func withdraw(_ address: RequestToken) {
+        guard let id = context.pending.cancellableRequest(at: address),
+            context.tenants[admission.awaitingBudget.party(of: id)]?.rateLimit != nil
+        else { return }
+        cancel(address)
+    }
+
     /// Fails the requests whose deadline has passed, and tidies the queues. The member calls this once a tick.
     func expireRequests() {
         for (id, request) in context.pending.removeExpired(at: context.now) {

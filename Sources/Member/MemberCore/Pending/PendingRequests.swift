@@ -133,6 +133,9 @@ package struct PendingRequests {
         return nil
     }
 
+    /// Returns the request of a call if a cancellation would end it at once.
+    func cancellableRequest(at address: RequestToken) -> PendingID? { cancellable[address] }
+
     /// Returns whether a call has been cancelled without ending at once, and forgets that cancellation.
     package mutating func takeCancellation(of address: RequestToken) -> Bool {
         !earlyCancellations.isEmpty && earlyCancellations.remove(address) != nil

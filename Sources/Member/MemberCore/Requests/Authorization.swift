@@ -125,7 +125,7 @@ extension MemberContext {
         case .status, .memberList: try applier.auth.checkUser(identity)
         case .auth(let operation): try operation.authorize(identity, in: &applier.auth)
         // Health probes are public. A watch is checked when it is created, and a streamed range with its first message.
-        case .probe, .watch, .rangePart, .cancel: break
+        case .probe, .watch, .rangePart, .cancel, .withdraw: break
         }
     }
 }

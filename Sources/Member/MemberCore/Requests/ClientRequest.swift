@@ -69,6 +69,9 @@ public struct ClientRequest: Sendable {
         /// Cancels the read or waiting request with the same callID: it ends with ``EtcdError/canceled`` if it is not
         /// finished. This request has no response of its own.
         case cancel
+        /// Cancels the write with the same callID only if it still waits in the queue of a tenant with a rate, so that
+        /// it is certainly not applied. Such a wait has no limit of its own. This request has no response of its own.
+        case withdraw
         /// A request about the watches of the sending event loop. It has no response; its results are in
         /// ``ResponseBatch/watches``.
         case watch(FeedRequest)

@@ -15,6 +15,7 @@ extension Member {
     /// Takes a request that has passed admission control, and identifies its client if authentication is on.
     func accept(_ request: consuming ClientRequest, from sink: SinkID) {
         if case .cancel = request.body { return cancel(request.address(at: sink)) }
+        if case .withdraw = request.body { return withdraw(request.address(at: sink)) }
         if context.applier.auth.isEnabled, !request.isFromPeer, !request.body.concernsExistingWatches {
             authenticate(request, from: sink)
         } else {
@@ -137,7 +138,7 @@ extension Member {
         case .auth(.visibleTenants):
             context.responses.answer(address, with: VisibleTenants(to: request.identity, context).encoded[...])
         case .auth: awaitReadIndex(request, address, deadline)
-        case .watch, .cancel: preconditionFailure("handled before")
+        case .watch, .cancel, .withdraw: preconditionFailure("handled before")
         }
     }
 
@@ -238,7 +239,8 @@ extension Member {
         case .probe: context.responses.answer(address, with: [])
         case .auth(let operation): context.answer(operation, to: address)
         case .put, .deleteRange, .compaction, .leaseGrant, .leaseRevoke, .memberAdd, .memberRemove, .memberUpdate,
-            .memberPromote, .moveLeader, .lease, .downgrade, .defragment, .snapshot, .hash, .hashKV, .watch, .cancel:
+            .memberPromote, .moveLeader, .lease, .downgrade, .defragment, .snapshot, .hash, .hashKV, .watch, .cancel,
+            .withdraw:
             preconditionFailure("\(body) is no read of the applied state")
         }
     }
@@ -267,9 +269,10 @@ extension Member {
         context.proposals.queue(entry, id)
         admission.writeBudget.begin(id, bytes: entry.count, at: context.now)
         if let write {
-            let cost: Int = WriteBudget.cost(of: entry.count)
+            let cost: Int = WriteBudget.cost(of: entry.count) + write.keptBytes
             admission.flights.begin(id, of: write.party, cost: cost, growth: write.growth, at: context.now)
             context.tenants.noteRequest(of: write.party, at: context.now)
+            if write.party != .outside { context.tenants.noteWrite(of: address.client, for: write.party) }
         }
         context.awaitApply(
             PendingRequest(address, .write(proposal: id, since: context.now, isNested: isNested), until: deadline))

@@ -23,7 +23,7 @@ package enum RequestKind: Sendable, CaseIterable {
     package init(_ request: ClientRequest) {
         let isBounded: Bool = request.maxStaleness.map { $0 > .zero } ?? false
         switch request.body {
-        case .probe(false), .cancel, .watch(.changes), .watch(.leave): self = .housekeeping
+        case .probe(false), .cancel, .withdraw, .watch(.changes), .watch(.leave): self = .housekeeping
         case .probe(true): self = .readiness
         case .status, .auth(.localAdministrator): self = .status
         case .rangePart, .auth(.visibleTenants): self = .serializableRange

@@ -28,6 +28,13 @@ struct KeyWrites {
         }
     }
 
+    var hasPuts: Bool { !puts.isEmpty }
+
+    /// Returns the size of the keys that the write puts with `ignore_value`, whose values are stored again.
+    func keptBytes(in store: KeyValueStore) -> Int {
+        puts.reduce(0) { $0 + ($1.ignoresValue ? store.size(of: message.span.bytes.extracting($1.key)) ?? 0 : 0) }
+    }
+
     /// Whether the write may put or delete a key under which a tenant is, or could be, defined.
     var touchesDefinitions: Bool {
         puts.contains { Tenant.isDefinition(message[$0.key]) }

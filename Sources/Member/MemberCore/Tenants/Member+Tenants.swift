@@ -15,6 +15,8 @@ extension Member {
     struct TenantWrite {
         var party: Party
         var growth: [(tenant: Party, bytes: Int)] = []
+        /// The bytes of values that the write stores again without containing them.
+        var keptBytes: Int = 0
     }
 
     // MARK: Definitions
@@ -87,14 +89,14 @@ extension Member {
     // MARK: Turns
 
     /// Returns whether a party's rate and window let it propose another write now.
-    func isOpen(_ party: Party) -> Bool {
-        if context.tenants.isEmpty { return true }
-        let inFlight: Int = admission.flights.cost(of: party)
-        return isWithinRate(party)
-            && (inFlight < admission.flights.window || !context.tenants.hasNeighbours(party, at: context.now))
+    func isOpen(_ party: Party) -> Bool { context.tenants.isEmpty || isWithinRate(party) && isWithinWindow(party) }
+
+    func isWithinWindow(_ party: Party) -> Bool {
+        admission.flights.cost(of: party) < admission.flights.window
+            || !context.tenants.hasNeighbours(party, at: context.now)
     }
 
-    private func isWithinRate(_ party: Party) -> Bool {
+    func isWithinRate(_ party: Party) -> Bool {
         guard let tenant = context.tenants[party]?.tenant else { return true }
         let slowed: Int? = reserve?.slowedRate(of: tenant, in: context.applier.store)
         context.tenants[party]?.setRate(
@@ -118,7 +120,7 @@ extension Member {
         let store: KeyValueStore = context.applier.store
         let writes = try context.decode { () throws(WireError) in try KeyWrites(kind, message) }
         if writes.touchesDefinitions { try context.applier.auth.checkAdministrator(identity) }
-        var write = TenantWrite(party: party(of: writes))
+        var write = TenantWrite(party: party(of: writes), keptBytes: writes.keptBytes(in: store))
         for tenant in writes.tenantsOfPuts(in: store.tenants) where tenant.maxBytes != nil {
             let growth: TenantAccount.Growth = writes.growth(of: tenant, in: store)
             let inFlight: Int =

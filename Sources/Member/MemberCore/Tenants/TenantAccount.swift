@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletMVCC
 internal import MartletTenancy
 internal import MartletUsage
@@ -49,15 +50,20 @@ struct TenantAccount {
     init(_ tenant: Tenant, in store: KeyValueStore, at now: Instant) {
         self.tenant = tenant
         define(tenant, in: store, at: now)
+        inheritSize()
     }
 
     /// Takes over the tenant's new definition, or a new store.
     mutating func define(_ tenant: Tenant, in store: KeyValueStore, at now: Instant) {
-        self.tenant = tenant
+        let former: Tenant = exchange(&self.tenant, with: tenant)
         sizeBound = store.size(of: tenant).bytes
+        if former.prefix != tenant.prefix || former.maxBytes != tenant.maxBytes { inheritSize() }
+        setRate(tenant.writeRate, at: now)
+    }
+
+    private mutating func inheritSize() {
         // A tenant within the allowance gets no new one, or each restart of the member would let it grow.
         inheritedSize = tenant.maxBytes.map { sizeBound > $0 + Self.allowance(above: $0) ? sizeBound : 0 } ?? 0
-        setRate(tenant.writeRate, at: now)
     }
 
     mutating func setRate(_ rate: Int?, at now: Instant) {

@@ -16,6 +16,8 @@ extension Party {
 struct TenantAccounts {
     /// A party counts as active for this long after its last request.
     private static let activePeriod: Duration = .seconds(10)
+    /// The member does not learn when a connection ends, so it forgets all of them when it knows this many.
+    private static let knownClients: Int = 65_536
     private static let samplingInterval: Duration = .milliseconds(2500)
 
     private var accounts: [Party: TenantAccount] = [:]
@@ -25,6 +27,8 @@ struct TenantAccounts {
     private var latest: (party: Party, at: Instant)?
     /// The time of the newest request of any other party than the one in `latest`.
     private var latestOfOthers: Instant?
+    /// The tenant for which each connection has written, or nil if it has written for several, as a proxy's does.
+    private var tenantsOfClients: [ClientKey: Party?] = [:]
     private var sampledAt: (older: Instant, newer: Instant)
     /// A cache of the party of each user's requests without a key, valid at one auth revision.
     var partiesOfUsers: (revision: UInt64, parties: [[UInt8]: Party]) = (0, [:])
@@ -60,6 +64,19 @@ struct TenantAccounts {
         if let latest, latest.party != party { latestOfOthers = latest.at }
         latest = (party, now)
     }
+
+    /// Records that a connection writes for a tenant.
+    mutating func noteWrite(of client: ClientKey, for tenant: Party) {
+        guard let known: Party? = tenantsOfClients[client] else {
+            if tenantsOfClients.count >= Self.knownClients { tenantsOfClients = [:] }
+            tenantsOfClients[client] = tenant
+            return
+        }
+        if known != nil, known != tenant { tenantsOfClients.updateValue(nil, forKey: client) }
+    }
+
+    /// Returns whether a connection has written for several tenants.
+    func isShared(_ client: ClientKey) -> Bool { tenantsOfClients[client] == .some(nil) }
 
     /// Returns whether another party is active at this member. Only then is a party held to its share.
     func hasNeighbours(_ party: Party, at now: Instant) -> Bool {

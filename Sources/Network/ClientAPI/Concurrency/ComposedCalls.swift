@@ -194,7 +194,11 @@ final class ComposedCalls<Connection: CallConnection> {
             let mayBeHeld = !service.member.servesClients
             if mayBeHeld, tasks[call]?.isCancelled ?? true { throw .canceled }
             let callID: UInt64 = service.pendingCalls.insert(.local(promise))
-            if mayBeHeld { service.cancellable[call] = ClientRequest(callID: callID, client: client, body: .cancel) }
+            // A step that waits for its tenant's rate ends with its call, or it would take a lock that nobody wants.
+            if mayBeHeld || body.changesKeys && tasks[call]?.isCancelled == false {
+                let end: ClientRequest.Body = mayBeHeld ? .cancel : .withdraw
+                service.cancellable[call] = ClientRequest(callID: callID, client: client, body: end)
+            }
             let requiresLeader = awaitingLeader.remove(call) != nil
             service.requests = [
                 ClientRequest(

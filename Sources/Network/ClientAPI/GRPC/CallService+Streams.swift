@@ -182,9 +182,9 @@ extension CallService {
         endHealthWatches()
         endStreams()
         composed.cancelAll()
-        // A member that is not serving clients leaves calls waiting. Cancel them, or they would delay the shutdown
-        // until its timeout.
-        if !member.servesClients { for key in cancellable.keys { cancelAtMember(key) } }
+        // A member that is not serving clients leaves calls waiting. So does a tenant's rate. End them, or they would
+        // delay the shutdown until its timeout.
+        for key in cancellable.keys { if member.servesClients { withdraw(key) } else { cancelAtMember(key) } }
     }
 
     private func endStreams() {

@@ -185,6 +185,13 @@ extension CallService {
         if let cancellation = cancellable.removeValue(forKey: key) { _ = submit([cancellation]) }
     }
 
+    /// Ends a call if it is a write that still waits for its tenant's rate. Any other call goes on.
+    func withdraw(_ key: CallKey) {
+        guard var request = cancellable[key] else { return }
+        request.body = .withdraw
+        _ = submit([request])
+    }
+
     package func drained(_ stream: StreamID, on connection: Connection) {
         let key = CallKey(connection: connection.id, stream: stream)
         if watches.drained(key) || reads.drained(key) || continueReflection(key) { return }

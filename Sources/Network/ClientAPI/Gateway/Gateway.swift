@@ -157,6 +157,9 @@ final class Gateway: CallConnection {
         schedule()
     }
 
+    /// Ends a write that still waits for its tenant's rate, because its client may have gone. Any other call goes on.
+    func withdraw(_ stream: StreamID) { service.withdraw(CallKey(connection: id, stream: stream)) }
+
     /// Tells the service that a call is cancelled, unless the service has not received the call or has already
     /// responded.
     func cancel(_ stream: StreamID) {

@@ -129,6 +129,9 @@ final class HTTP1Handler: ChannelDuplexHandler, RemovableChannelHandler {
             // The client has shut down its sending side, which looks the same as a client that is gone. Close the
             // connection, because this call may wait for long. Calls that do not wait still get their responses.
             context.close(promise: nil)
+        } else if event as? ChannelEvent == .inputClosed, case .call(let call) = exchange {
+            // A client's timeout is only a close. Its write must not go on waiting, and overwrite later ones.
+            routes.gateway?.withdraw(call.stream)
         } else if event as? ChannelEvent == .inputClosed, case .endpoint(let request) = exchange,
             request.path == KeyUsage.path
         {

@@ -45,6 +45,8 @@ extension EtcdClient {
         public var eventLoopGroup: (any EventLoopGroup)?
         /// A function that resolves host names in place of DNS, for tests. Setting it also turns off any forward proxy.
         package var resolver: (@Sendable (_ host: String) throws -> [String])?
+        /// How long a connection without calls stays open. grpc-go uses the same value. Only tests change it.
+        package var idleTimeout: Duration = .seconds(30 * 60)
 
         /// Creates settings without TLS and without credentials.
         public init(endpoints: [String] = ["127.0.0.1:2379"]) { self.endpoints = endpoints }

@@ -102,8 +102,8 @@ public struct EtcdClient: Service {
         let wait =
             kind == .local ? settings.keepaliveInterval.map { $0.bounded + settings.keepaliveTimeout.bounded } : nil
         try await connections.attempting(kind, within: limit ?? timeout, at: pinned) { attempt in
-            try await attempt.stream(method, isTimed: limit != nil, longestWait: wait) {
-                try $0(request)
+            try await attempt.stream(method, isTimed: limit != nil, longestWait: wait) { write in
+                try write(request, true)
             } receive: { (response: Response) in
                 attempt.hasDelivered()
                 try await receive(response)

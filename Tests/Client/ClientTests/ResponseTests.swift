@@ -90,6 +90,7 @@ import Testing
     enum Flaw: CaseIterable {
         case noTrailers, noStatus, noMessage, twoMessages, cutMessage, compressed, hugeMessage, notProtobuf
         case statusIsNoNumber, successOfAnErrorPage, noHeaders
+        case noHTTPStatus, statusOnlyInHeaders, refusalAfterAnswer, goAwayAfterAnswer, evenGoAway
 
         func frames(_ id: UInt32) -> [Frame] {
             let empty: [UInt8] = Frame.prefixed([])
@@ -106,6 +107,15 @@ import Testing
             case .successOfAnErrorPage:
                 [.headers(id, [":status": "500", "grpc-status": "0"]), .data(id, empty), .trailers(id)]
             case .noHeaders: [.data(id, empty), .trailers(id)]
+            case .noHTTPStatus: [.headers(id, ["content-type": "application/grpc"]), .data(id, empty), .trailers(id)]
+            case .statusOnlyInHeaders:
+                [
+                    .headers(id, Frame.responseFields.merging(["grpc-status": "0"]) { $1 }), .data(id, empty),
+                    .headers(id, ["a": "b"], ends: true),
+                ]
+            case .refusalAfterAnswer: [.head(id), .data(id, empty), .reset(id, code: 7)]
+            case .goAwayAfterAnswer: [.head(id), .data(id, empty), .goAway(last: 0)]
+            case .evenGoAway: [.goAway(last: 2)]
             }
         }
     }
@@ -114,6 +124,7 @@ import Testing
         try await withFirstAnswer(flaw.frames) { client, server in
             let error: ClientError = try #require(await failure { try await client.put("k", "v") })
             #expect(error.isOutcomeUnknown && error.code != .timedOut)
+            #expect(!error.message.contains(".swift"))
             #expect(server.received(.headers).count == 1)
             #expect(try await client.get("k") == nil)
         }

@@ -61,6 +61,8 @@ struct Frame: Sendable {
         Frame(kind: .windowUpdate, stream: stream, payload: bytes(of: increment))
     }
 
+    static func initialWindow(_ size: UInt32) -> Frame { Frame(kind: .settings, payload: [0, 4] + bytes(of: size)) }
+
     /// Returns a message with gRPC's prefix.
     static func prefixed(_ message: [UInt8]) -> [UInt8] { [0] + bytes(of: UInt32(message.count)) + message }
 
@@ -89,7 +91,11 @@ final class ScriptedServer: Sendable {
     private let clients: Locked<[any Channel]>
     private let frames: Locked<[Frame]>
 
-    init(host: String = "127.0.0.1", port: Int = 0, maxStreams: UInt32 = 100, _ script: @escaping Script) async throws {
+    /// - Parameter window: the number of bytes that a client may send on a connection; at least 65,536.
+    init(
+        host: String = "127.0.0.1", port: Int = 0, maxStreams: UInt32 = 100, window: UInt32 = 1 << 30,
+        _ script: @escaping Script
+    ) async throws {
         let clients: Locked<[any Channel]> = Locked([])
         let frames: Locked<[Frame]> = Locked([])
         self.clients = clients
@@ -99,7 +105,7 @@ final class ScriptedServer: Sendable {
             .childChannelInitializer { channel in
                 clients.change { $0.append(channel) }
                 return channel.eventLoop.makeCompletedFuture {
-                    let reader = FrameReader(maxStreams: maxStreams) { frame, client in
+                    let reader = FrameReader(maxStreams: maxStreams, window: window) { frame, client in
                         frames.change { $0.append(frame) }
                         script(frame, client)
                     }
@@ -120,20 +126,22 @@ private final class FrameReader: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
 
     private let maxStreams: UInt32
+    private let window: UInt32
     private let script: ScriptedServer.Script
     private var bytes: ByteBuffer = ByteBuffer()
     private var decoder: HPACKDecoder = HPACKDecoder(allocator: ByteBufferAllocator())
     /// The position of the next frame. The first one follows the client's preface.
     private var offset: Int = 24
 
-    init(maxStreams: UInt32, _ script: @escaping ScriptedServer.Script) {
+    init(maxStreams: UInt32, window: UInt32, _ script: @escaping ScriptedServer.Script) {
         self.maxStreams = maxStreams
+        self.window = window
         self.script = script
     }
 
     func channelActive(context: ChannelHandlerContext) {
         let settings: Frame = Frame(kind: .settings, payload: [0, 3] + Frame.bytes(of: maxStreams))
-        context.channel.send([settings, .windowUpdate(0, by: 1 << 30)])
+        context.channel.send([settings, .windowUpdate(0, by: window - 65_535)])
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {

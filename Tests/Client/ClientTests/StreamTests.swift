@@ -65,6 +65,76 @@ import Testing
         }
     }
 
+    /// Returns the response to a renewal of lease 1, without trailers.
+    private static func renewed(_ stream: UInt32) throws -> [Frame] {
+        let response: Etcdserverpb_LeaseKeepAliveResponse = .with { ($0.id, $0.ttl) = (1, 5) }
+        return [.head(stream), .data(stream, Frame.prefixed(try response.serializedBytes()))]
+    }
+
+    /// The request has taken 7 bytes of the stream's window when the server changes that window.
+    @Test(arguments: [(0, 0, true), (6, 0, true), (7, 0, false), (0, 7, false), (1024, 0, false)])
+    func aRenewalIsResetOnlyIfItsWindowIsNegative(window: Int, update: Int, isReset: Bool) async throws {
+        let updates: [Frame] = update > 0 ? [.windowUpdate(1, by: UInt32(update))] : []
+        let answer: [Frame] = try [Frame.initialWindow(UInt32(window))] + updates + Self.renewed(1)
+        let server = try await ScriptedServer { frame, client in
+            if frame.kind == .data { client.send(frame.endsRequest ? [.trailers(1)] : answer) }
+        }
+        defer { server.close() }
+        try await withClient(withoutKeepalive([server.endpoint])) { client in
+            #expect(try await client.keepAlive(1).ttl == 5)
+            try await eventually { server.received(.reset).count == (isReset ? 1 : 0) }
+            #expect(server.received(.data).map(\.payload.count) == (isReset ? [7] : [7, 0]))
+        }
+    }
+
+    /// An end that waited for the connection's window could meet a stream's window that has become negative meanwhile.
+    @Test func aRenewalIsResetIfTheConnectionHasNoWindow() async throws {
+        let window: Int = 65_536
+        let server = try await ScriptedServer(window: UInt32(window)) { _, _ in }
+        defer { server.close() }
+        try await withClient(withoutKeepalive([server.endpoint])) { client in
+            let renewal: Task<Int64, any Error> = Task { try await client.keepAlive(1).ttl }
+            try await eventually { server.received(.data).count == 1 }
+            let put: Task<Int64, any Error> = Task { try await client.put("k", ByteString(bytes: Data(count: window))) }
+            try await eventually { server.received(.data).flatMap(\.payload).count == window }
+            server.connections[0].send(try Self.renewed(1))
+            try await eventually { server.received(.reset).map(\.stream) == [1] }
+            #expect(try await renewal.value == 5)
+            server.connections[0].send([.initialWindow(0), .windowUpdate(0, by: 100)] + Frame.success(3))
+            _ = try await put.value
+        }
+    }
+
+    @Test func theOnlyRequestOfAStreamCarriesItsEnd() async throws {
+        let server = try await ScriptedServer { frame, client in
+            if frame.kind == .data { client.send([.initialWindow(0)] + Frame.success(frame.stream)) }
+        }
+        defer { server.close() }
+        try await withClient(withoutKeepalive([server.endpoint])) { client in
+            try await client.call("Maintenance/Snapshot", Etcdserverpb_SnapshotRequest(), as: .maintenance) {
+                (_: Etcdserverpb_SnapshotResponse) in
+            }
+            #expect(server.received(.data).map(\.endsRequest) == [true])
+        }
+    }
+
+    @Test func anIdleConnectionIsClosedAndTheNextCallDialsAgain() async throws {
+        let server = try await ScriptedServer { frame, client in
+            if frame.endsRequest { client.send(Frame.success(frame.stream)) }
+        }
+        defer { server.close() }
+        var configuration: EtcdClient.Configuration = withoutKeepalive([server.endpoint])
+        #expect(configuration.idleTimeout == .seconds(1800))
+        configuration.idleTimeout = .milliseconds(300)
+        try await withClient(configuration) { client in
+            for _ in 0..<2 {
+                try await client.put("k", "v")
+                try await eventually { server.connections.allSatisfy { !$0.isActive } }
+            }
+            #expect(server.received(.headers).count == 2 && server.received(.ping).isEmpty)
+        }
+    }
+
     @Test func aGoAwayLetsTakenCallsFinishAndMovesTheOthers() async throws {
         try await withSilentServer(maxStreams: 2) { client, server in
             let puts: [Task<Int64, any Error>] = (0..<3).map { _ in Task { try await client.put("k", "v") } }

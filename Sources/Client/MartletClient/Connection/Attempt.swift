@@ -164,14 +164,14 @@ final class Attempt: Sendable {
         }
     }
 
-    /// Runs a bidirectional stream. The request side is closed when `send` returns.
+    /// Runs a bidirectional stream. The request side is closed with the last request, or when `send` returns.
     /// - Parameters:
     ///   - isTimed: whether the stream ends at the attempt's deadline.
     ///   - longestWait: the timeout for each response; nil for no limit.
     ///   - isResumable: whether the stream may fail over to another member even after its first response.
     func stream<Response: Message>(
         _ method: String, isTimed: Bool, longestWait: Duration? = nil, isResumable: Bool = false,
-        send: @escaping @Sendable (_ write: (any Message) throws -> Void) async throws -> Void,
+        send: @escaping @Sendable (_ write: (any Message, _ isLast: Bool) throws -> Void) async throws -> Void,
         receive: @escaping @Sendable (Response) async throws -> Void
     ) async throws {
         let responses: ResponseQueue = ResponseQueue()
@@ -183,7 +183,7 @@ final class Attempt: Sendable {
         // Each task returns whether the stream is over.
         try await withThrowingTaskGroup(of: Bool.self) { group in
             group.addTask { [self] in
-                try await send { call.send(try encode($0)) }
+                try await send { call.send(try encode($0), isLast: $1) }
                 call.endRequests()
                 return false
             }

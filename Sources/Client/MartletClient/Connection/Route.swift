@@ -67,9 +67,10 @@ struct Route: Sendable {
         #if os(Linux)
             NameService.system.addresses.ask(host) { reply($0.mapError { $0 }) }
         #else
+            // NIO hides the system's order of preference. IPv4 comes first, as the family that is less often broken.
             let resolver = NIORandomizedDNSResolver(loop: executor.loop)
             resolver.initiateAAAAQuery(host: host, port: 0).and(resolver.initiateAQuery(host: host, port: 0))
-                .whenComplete { found in reply(found.map { ($0 + $1).compactMap(\.ipAddress) }) }
+                .whenComplete { found in reply(found.map { ($1 + $0).compactMap(\.ipAddress) }) }
         #endif
     }
 

@@ -51,6 +51,10 @@ final class Call: @unchecked Sendable {
         /// Whether the frame that ends the requests has been given to NIO, which may hold it back for flow control.
         var hasQueuedEnd: Bool = false
         var hasSentEnd: Bool = false
+        /// The server's window updates for the stream, less the bytes that have been given to NIO.
+        var sendBalance: Int = 0
+        /// Whether headers have arrived. The server has then taken the call, whatever it says later.
+        var isAnswered: Bool = false
         /// The bytes that have arrived since the last WINDOW_UPDATE.
         var uncredited: Int = 0
         /// The number of resets that the connection had sent when the stream was opened.
@@ -89,6 +93,7 @@ final class Call: @unchecked Sendable {
         }
     }
 
+    /// Closes the request side. The call fails if flow control is in the way, so prefer `isLast` where it is known.
     func endRequests() { change { $0.endsRequests = true } }
 
     /// Resets the stream, unless the call has ended. The receiver gets no outcome.

@@ -28,6 +28,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         "the server has closed the connection before completing the HTTP/2 connection preface")
     private static let silence: CallError = .unavailable("the member does not answer on its connection")
     private static let declined: CallError = .unavailable("the connection takes no new calls", from: .untaken)
+    private static let blocked: CallError = .unavailable("flow control holds back the end of the requests")
     /// The least time between two runs of the timer, each of which looks at all calls.
     private static let timerResolution: Duration = .milliseconds(2)
     /// The most bytes of a GOAWAY's debug data that an error quotes.
@@ -45,6 +46,10 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private var maxStreams: Int = HTTP2Limits.defaultStreams
     /// The bytes that the server may still send on the connection.
     private var window: Int = HTTP2Limits.initialWindow
+    /// The bytes that the client may still send on the connection.
+    private var sendWindow: Int = HTTP2Limits.initialWindow
+    /// The window with which the server lets a stream begin. A change applies to the open streams too.
+    private var initialSendWindow: Int = HTTP2Limits.initialWindow
     private var sentResets: Int = 0
     /// The number of resets that the server has read, as it has shown by answering a later stream.
     private var confirmedResets: Int = 0
@@ -95,10 +100,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
             write(.windowUpdate(windowSizeIncrement: HTTP2Limits.window - window), on: .rootStream)
             window = HTTP2Limits.window
         }
-        if needsFlush {
-            needsFlush = false
-            context.flush()
-        }
+        flush()
         if let due = keepalive.due(hasCalls: hasCalls) { wake(by: due) }
         if isFinished {
             isClosing = true
@@ -143,11 +145,28 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private func sendNews(of call: Call, on id: HTTP2StreamID) {
         let news: Call.News = call.takeNews()
         guard !news.isCancelled else { return end(call, nil) }
-        if !call.stream.hasQueuedEnd, news.bytes != nil || news.endsRequests {
-            call.stream.hasQueuedEnd = news.endsRequests
-            write(.data(.init(data: .byteBuffer(news.bytes ?? ByteBuffer()), endStream: news.endsRequests)), on: id)
-        }
         credit(call, on: id)
+        guard !call.stream.hasQueuedEnd else { return }
+        call.stream.hasQueuedEnd = news.endsRequests
+        if let bytes = news.bytes {
+            call.stream.sendBalance -= bytes.readableBytes
+            write(.data(.init(data: .byteBuffer(bytes), endStream: news.endsRequests)), on: id)
+        } else if news.endsRequests {
+            sendEmptyEnd(of: call, on: id)
+        }
+    }
+
+    /// Ends the requests with an empty frame if that can leave at once, and otherwise resets the stream.
+    ///
+    /// NIO traps if it comes to an empty DATA frame while the stream's window is negative. The server's next SETTINGS
+    /// can make it so (RFC 9113 section 6.9.2), so such a frame must never wait in NIO's buffer.
+    private func sendEmptyEnd(of call: Call, on id: HTTP2StreamID) {
+        // The frames that are due may use up the connection's window, or fill the socket.
+        flush()
+        guard initialSendWindow + call.stream.sendBalance >= 0, sendWindow > 0, context?.channel.isWritable == true
+        else { return end(call, Self.blocked) }
+        write(.data(.init(data: .byteBuffer(ByteBuffer()), endStream: true)), on: id)
+        flush()
     }
 
     /// Refills the window of a stream if it is half used up and the receiver has room.
@@ -166,8 +185,16 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         context?.write(Self.wrapOutboundOut(HTTP2Frame(streamID: id, payload: payload)), promise: nil)
     }
 
+    private func flush() {
+        guard needsFlush else { return }
+        needsFlush = false
+        context?.flush()
+    }
+
     func wroteFrame(_ frame: HTTP2Frame) {
-        if case .data(let data) = frame.payload, data.endStream { streams[frame.streamID]?.stream.hasSentEnd = true }
+        guard case .data(let data) = frame.payload else { return }
+        sendWindow -= data.data.readableBytes
+        if data.endStream { streams[frame.streamID]?.stream.hasSentEnd = true }
     }
 
     /// Ends a call, and frees its stream.
@@ -204,9 +231,13 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
             guard let call = streams[frame.streamID] else { break }
             // Every reset is transient, whatever its code: a proxy resets the streams of a member that has died.
             let text: String = GRPCStatus.reset(UInt32(truncatingIfNeeded: code.networkCode)).message
-            fail(call, .unavailable(text, from: code == .refusedStream ? .untaken : .client), reset: nil)
+            let isUntaken: Bool = code == .refusedStream && !call.stream.isAnswered
+            fail(call, .unavailable(text, from: isUntaken ? .untaken : .client), reset: nil)
+        case .windowUpdate(let increment) where frame.streamID == .rootStream: sendWindow += increment
+        case .windowUpdate(let increment): streams[frame.streamID]?.stream.sendBalance += increment
         case .settings(.settings(let settings)):
             for setting in settings where setting.parameter == .maxConcurrentStreams { maxStreams = setting.value }
+            for setting in settings where setting.parameter == .initialWindowSize { initialSendWindow = setting.value }
             guard !isEstablished else { break }
             isEstablished = true
             report(.established)
@@ -217,6 +248,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     }
 
     private func receive(_ frame: HTTP2Frame.FramePayload.Headers, of call: Call) {
+        call.stream.isAnswered = true
         confirmedResets = max(confirmedResets, call.stream.earlierResets)
         let reset: HTTP2ErrorCode? = resetCode(of: call, hasServerEnded: frame.endStream)
         do {
@@ -266,7 +298,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
             firstError = firstError ?? CallError.unavailable("GOAWAY with error code \(code.networkCode): \(text)")
         }
         beginDraining()
-        for call in openCalls(above: last) { end(call, Self.declined, reset: nil) }
+        for call in openCalls(above: last) { end(call, call.stream.isAnswered ? .closed : Self.declined, reset: nil) }
     }
 
     private func openCalls(above last: HTTP2StreamID = .rootStream) -> [Call] {
@@ -316,6 +348,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         switch keepalive.check(hasCalls: hasCalls, now: now) {
         case .none: break
         case .ping: write(.ping(HTTP2PingData(), ack: false), on: .rootStream)
+        case .drain: beginDraining()
         case .abort: return abort(Self.silence)
         }
         if let next { wake(by: next) }
@@ -354,12 +387,19 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
 
     /// Ends the connection at any error. NIO also reports frames that break only one stream, but it does not say which.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        // A server that speaks TLS or HTTP/1 in place of HTTP/2 causes an error whose text would mislead.
-        let error: any Error = !isEstablished && error is any NIOHTTP2Error ? Self.unanswered : error
+        let error: any Error = reworded(error)
         firstError = firstError ?? error
         isClosing = true
         // The handler that has reported the error may still be at work, and may have a last frame or alert to send.
         context.eventLoop.assumeIsolated().execute { self.abort(error) }
+    }
+
+    /// Replaces an error of NIO's HTTP/2, whose text names NIO's source files. Other errors are returned as they are.
+    private func reworded(_ error: any Error) -> any Error {
+        let cause: any Error = (error as? NIOHTTP2Errors.StreamError)?.baseError ?? error
+        guard cause is any NIOHTTP2Error else { return cause }
+        // A server that speaks TLS or HTTP/1 in place of HTTP/2 causes an error whose name would mislead.
+        return isEstablished ? CallError.unavailable("HTTP/2 protocol error: \(type(of: cause))") : Self.unanswered
     }
 
     func channelInactive(context: ChannelHandlerContext) { failAll() }

@@ -5,7 +5,7 @@ internal import NIOHTTP2
 enum HTTP2Limits {
     /// The flow-control window of the connection, and that of each stream.
     static let window: Int = 8 << 20
-    /// The window of a connection before its first WINDOW_UPDATE (RFC 9113 section 6.9.2).
+    /// The window of a connection or a stream until a frame changes it (RFC 9113 section 6.9.2).
     static let initialWindow: Int = 65_535
     /// The number of streams that NIO opens at once if the server announces no limit.
     static let defaultStreams: Int = 100

@@ -3,16 +3,19 @@ internal import NIOCore
 /// Decides when a connection sends a ping, and when it counts as dead. It has no timer of its own: report each read to
 /// `heard(at:)`, and call `check` at the time `due(hasCalls:)`.
 ///
-/// A connection without calls sends no pings, because etcd closes a connection that does.
+/// A connection without calls sends no pings, because etcd closes a connection that does. It is closed after
+/// a while instead, since a NAT or a load balancer may drop it unnoticed, and a write on it would then be in doubt.
 struct Keepalive {
     enum Action {
         case none
         case ping
+        case drain
         case abort
     }
 
     private let interval: Duration?
     private let timeout: Duration
+    private let idleTimeout: Duration
     private var lastRead: ContinuousClock.Instant
     /// When the connection is dead unless the server has answered; nil while no answer is expected.
     private var answerDue: ContinuousClock.Instant?
@@ -21,6 +24,7 @@ struct Keepalive {
     init(_ configuration: EtcdClient.Configuration, now: ContinuousClock.Instant) {
         interval = configuration.keepaliveInterval?.bounded
         timeout = configuration.keepaliveTimeout.bounded
+        idleTimeout = configuration.idleTimeout
         lastRead = now
         answerDue = now + configuration.connectTimeout
     }
@@ -32,12 +36,13 @@ struct Keepalive {
 
     /// Returns when `check` has something to do unless a read comes first, or nil for never.
     func due(hasCalls: Bool) -> ContinuousClock.Instant? {
-        answerDue ?? (hasCalls ? interval.map { lastRead + $0 } : nil)
+        answerDue ?? (hasCalls ? interval.map { lastRead + $0 } : lastRead + idleTimeout)
     }
 
     mutating func check(hasCalls: Bool, now: ContinuousClock.Instant) -> Action {
         guard let due = due(hasCalls: hasCalls), due <= now else { return .none }
         guard answerDue == nil else { return .abort }
+        guard hasCalls else { return .drain }
         answerDue = now + timeout
         return .ping
     }

@@ -7,21 +7,25 @@ internal import NIOHPACK
 struct ResponseParser {
     private var headers: ResponseHeaders = ResponseHeaders()
     private var reader: MessageReader = MessageReader()
+    private var hasHead: Bool = false
 
     /// Whether a message has arrived only in part.
     var isInsideMessage: Bool { !reader.isEmpty }
 
     /// Takes headers or trailers. If the frame ends the stream and nothing is thrown, the call has succeeded.
     mutating func receive(_ fields: HPACKHeaders, endsStream: Bool) throws(CallError) {
+        guard hasHead || fields.contains(where: { $0.name == ":status" }) else { throw Self.missingHTTPStatus }
         for (name, value, _) in fields { headers.receive(name: name.utf8, value: value.utf8) }
         if headers.isInterim, !endsStream {
             headers = ResponseHeaders()
             return
         }
+        hasHead = true
         let httpFailure: GRPCStatus? = headers.httpFailure
         // The body of an error page is of no use, so the call ends with its headers.
         guard endsStream || httpFailure != nil else { return }
-        guard let status = headers.status else {
+        // A status counts only in the frame that ends the call.
+        guard let status = headers.status, fields.contains(where: { $0.name == "grpc-status" }) else {
             throw httpFailure.map { CallError($0, from: .client) } ?? Self.missingStatus
         }
         guard status.code == GRPCStatus.ok else { throw CallError(status, from: .server) }
@@ -48,4 +52,6 @@ struct ResponseParser {
     }
 
     private static let missingStatus: CallError = .unavailable("the stream has ended without a status")
+    private static let missingHTTPStatus: CallError = CallError(
+        GRPCStatus(code: GRPCStatus.internal, message: "the response has no HTTP status"), from: .client)
 }

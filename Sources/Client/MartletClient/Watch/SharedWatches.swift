@@ -125,7 +125,7 @@ final class SharedWatches: Sendable {
         try await attempt.stream("Watch/Watch", isTimed: false, isResumable: true) { write in
             for await request in requests {
                 if case .createRequest = request.requestUnion { attempt.expectResponse(true) }
-                try write(request)
+                try write(request, false)
             }
         } receive: { [self] (response: Etcdserverpb_WatchResponse) in
             if response.created { attempt.expectResponse(false) }

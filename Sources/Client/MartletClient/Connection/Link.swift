@@ -18,7 +18,7 @@ final class Link: Sendable {
         var isRetired: Bool = false
         /// The calls that have news for the handler. While there are any, a task on the event loop is due to take them.
         var inbox: [Call] = []
-        /// The number of calls that the handler has been given since the event loop last turned to its sockets.
+        /// The number of calls that the handler has been given since the connection was last read.
         var backlog: Int = 0
     }
 
@@ -77,17 +77,21 @@ final class Link: Sendable {
             guard state.handler != nil else { return .refuse }
             state.inbox.append(call)
             guard state.inbox.count == 1 else { return .nothing }
-            guard state.backlog >= Self.maxBacklog else { return .schedule }
-            state.backlog = 0
-            return .pause
+            // Other work of the loop can use up a pause, so each batch pauses until there has been a read.
+            return state.backlog >= Self.maxBacklog ? .pause : .schedule
         }
         switch step {
         case .refuse: call.end(.closed)
         case .schedule: loop.execute { self.emptyInbox() }
-        // The pause begins only after the loop has run the tasks that it already has, such as a flush.
-        case .pause: loop.execute { self.loop.scheduleTask(in: Self.pause) { self.emptyInbox() } }
+        case .pause: loop.execute { self.emptyInboxAfterPause() }
         case .nothing: break
         }
+    }
+
+    /// The previous batch may have queued its flush behind this task. The pause begins only after that flush, which can
+    /// take longer than the pause and would leave the loop no time to read.
+    private func emptyInboxAfterPause() {
+        loop.execute { self.loop.scheduleTask(in: Self.pause) { self.emptyInbox() } }
     }
 
     private func emptyInbox() {

@@ -49,22 +49,29 @@ import Testing
                 try await client.put("k", "")
                 let retries = try metrics.expectCounter("martlet_client_retries_total")
                 let before: Int64 = retries.totalValue
-                var puts: Int64 = 1
+                let puts: Locked<Int64> = Locked(1)
                 // Until calls have met such changes.
                 try await eventually {
-                    try await withThrowingDiscardingTaskGroup { [puts] group in
-                        group.addTask { for number in 0..<8 { try await client.addRole("\(puts)-\(number)") } }
+                    let round: Int64 = puts.value
+                    let isChanging: Locked<Bool> = Locked(true)
+                    try await withThrowingDiscardingTaskGroup { group in
+                        group.addTask {
+                            defer { isChanging.change { $0 = false } }
+                            for number in 0..<8 { try await client.addRole("\(round)-\(number)") }
+                        }
                         for _ in 0..<4 {
                             group.addTask {
-                                try await client.put("k", "")
-                                _ = try await client.get("k")
+                                repeat {
+                                    try await client.put("k", "")
+                                    puts.change { $0 += 1 }
+                                    _ = try await client.get("k")
+                                } while isChanging.value
                             }
                         }
                     }
-                    puts += 4
                     return retries.totalValue > before + 4
                 }
-                #expect(try await client.get("k")?.version == puts, "each put is applied once")
+                #expect(try await client.get("k")?.version == puts.value, "each put is applied once")
             }
         }
     }

@@ -239,6 +239,7 @@ package final class Member {
         releasePublications()
         compaction.proposeDue(context)
         reserve?.tick(context)
+        if context.hasReserveByDefault, context.tenants.isEmpty { updateReserve() }
         if contact.takeDueComparison(context) { integrity.compareWithPeers(context) }
         // A member with bad data may fetch a peer's database. That database is a little older than this member's state,
         // so the log must keep the entries in between.

@@ -187,8 +187,9 @@ public struct MemberConfiguration: Sendable {
     public init() {}
 
     /// Returns the bytes that the reserve adds above the quota, or 0 if there is none.
-    package func reserveBytes(hasTenants: Bool) -> Int64 {
-        guard hasReserve ?? hasTenants, let quotaBytes else { return 0 }
+    /// - Parameter byDefault: Whether there is one if `hasReserve` is nil.
+    package func reserveBytes(byDefault: Bool) -> Int64 {
+        guard hasReserve ?? byDefault, let quotaBytes else { return 0 }
         return min(max(quotaBytes / 4, smallestReserve), .max - quotaBytes)
     }
 

@@ -38,6 +38,8 @@ final class MemberContext {
     var proposals = Proposals()
     var pending: PendingRequests = PendingRequests()
     var tenants: TenantAccounts
+    /// Whether the member has a reserve unless `--quota-policy` says otherwise.
+    var hasReserveByDefault: Bool = false
 
     var responses = ResponseBuffer()
     /// A buffer into which an entry's result is encoded before it is known whether a client waits for it.
@@ -81,7 +83,7 @@ final class MemberContext {
     var requestLimit: Instant { time.requestLimit }
     var hasLeader: Bool { node.leader != .none }
     /// The bytes that writers may share above the quota, or 0 if there is no reserve.
-    var reserveBytes: Int64 { configuration.reserveBytes(hasTenants: !tenants.isEmpty) }
+    var reserveBytes: Int64 { configuration.reserveBytes(byDefault: hasReserveByDefault) }
     /// The bytes in use at which the NOSPACE alarm is raised, or nil for no limit.
     var alarmBytes: Int64? { configuration.quotaBytes.map { $0 + reserveBytes } }
     /// Whether everything that former leaders have committed is applied.

@@ -58,6 +58,8 @@ package final class SimulatedMember {
     /// Whether prepared range requests wait for the test to call ``readPlans(limit:)``. Otherwise `iterate()` completes
     /// them.
     package var holdsPlans: Bool = false
+    /// The receipts of writes whose responses count as unsent, or nil if every response is sent at once.
+    package var keptReceipts: [WriteReceipt]?
     /// The timing records of writes that the member emitted in a different batch than the write's response.
     package private(set) var strayStages: [RequestStages] = []
     /// The pending messages from the member to the code that serves its clients' watches.
@@ -160,6 +162,7 @@ package final class SimulatedMember {
         if let error = output.failure { failure = failure ?? error }
         for (_, batch) in output.responses {
             watchMessages += batch.watches
+            keptReceipts?.append(contentsOf: batch.receipts)
             revokedPinRevision = max(revokedPinRevision, batch.revokedPinRevision)
             for stages in batch.stages where !batch.responses.contains(where: { $0.callID == stages.callID }) {
                 strayStages.append(stages)

@@ -206,14 +206,16 @@ import Testing
                     let large = ByteString(String(repeating: "v", count: 200_000))
                     await #expect(throws: ClientError.self) { try await each.put("/ci/large", large) }
                 }
+                // The command waits this long for the member that is stopped below.
+                let list = "tenant list --dial-timeout=5s --command-timeout=5s"
                 func usage() async throws -> TenantReport.Usage? {
-                    (try? await first.json("tenant list")).flatMap { TenantReport($0) }?.tenants.first
+                    (try? await first.json(list)).flatMap { TenantReport($0) }?.tenants.first
                 }
                 try await eventually { try await usage()?.refusedForSpace == 3 }
                 #expect(try await usage()?.keys == 1)
                 await servers[2].stop()
                 try await eventually { try await usage()?.refusedForSpace == 2 }
-                #expect(try await first.ctl("tenant list").errorText.contains("The member m3 gave no report"))
+                try await eventually { try await first.ctl(list).errorText.contains("The member m3 gave no report") }
             }
             for server in servers { await server.crash() }
         }

@@ -1,4 +1,5 @@
 import Foundation
+import HTTPTestSupport
 import MartletClient
 import MartletEtcdProto
 import SwiftProtobuf
@@ -32,6 +33,25 @@ import Testing
             try await member.ctl("tenant update ci --max-bytes=none").succeeded()
             #expect(try await member.ctl(put, input: Self.value.description).status == 0)
             await server.crash()
+        }
+    }
+
+    @Test(arguments: [
+        ("/v3/kv/put", #"{"key":"L2NpL2s="}"#), ("/v3/lock/lock", #"{"name":"L2NpL2s=","lease":"7"}"#),
+    ])
+    func aWriteThatWaitsForItsRateEndsWhenItsSocketCloses(path: String, body: String) async throws {
+        try await RunningMember.with { member in
+            try await member.ctl("tenant add ci --prefix=/ci/ --no-password --write-rate=1").succeeded()
+            try await member.client.put("/ci/large", Self.value)
+            func waits(_ count: Int) async throws -> Bool {
+                try await member.ctl("tenant get ci").succeeded().contains("Waiting writes: \(count)")
+            }
+            let socket = try await HTTPSocket(port: member.server.options.clientPort)
+            try await socket.post(path, body)
+            try await eventually { try await waits(1) }
+            await socket.close()
+            try await eventually { try await waits(0) }
+            #expect(try await member.client.get("/ci/k") == nil)
         }
     }
 

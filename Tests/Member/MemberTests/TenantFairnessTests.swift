@@ -56,6 +56,20 @@ import Testing
         #expect(try proposed(from: 2000) < 50)
     }
 
+    @Test func aFloodWaitsUntilItsResponsesAreSent() throws {
+        let site = try TenantSite()
+        let member = site.cluster[0]
+        #expect(try site.put("/shop/k", bytes: 1) == nil)
+        member.keptReceipts = []
+        let body = try TenantSite.put("/ci/k", bytes: 100_000)
+        member.post((100..<150).map { ClientRequest(callID: $0, client: UInt32($0), body: body) })
+        try site.cluster.pass(.seconds(2))
+        #expect((1..<25).contains(member.answered))
+        #expect(try site.put("/shop/k", bytes: 1) == nil)
+        member.keptReceipts = nil
+        #expect(try site.cluster.run { _ in member.answered == 50 })
+    }
+
     @Test func aRevocationDoesNotOvertakeTheWritesOfItsConnection() throws {
         let site = try TenantSite(writeRate: 1000)
         let member = site.cluster[0]

@@ -268,6 +268,18 @@ import Testing
         #expect(try site.put("/shop/next", bytes: 50_000) == nil)
     }
 
+    @Test func theReserveOutlastsTheLastTenantUntilThereIsRoom() throws {
+        let site = try smallStore()
+        _ = try #require(try (0..<500).first { try site.put("/ci/\($0)", bytes: 50_000) == .noSpace })
+        #expect(try site.error(of: KV.delete(from: "_", to: "a")) == nil)
+        try site.restart(0)
+        try site.cluster.pass(.seconds(2))
+        #expect(try site.put("/shop/order", bytes: 1000) == nil)
+        #expect(try site.error(of: KV.delete(from: "/ci/", to: "/ci0")) == nil)
+        #expect(try site.cluster.run { $0[0].core.statistics().reserve.size == 0 })
+        #expect(!site.cluster[0].core.applier.alarms.contains(.noSpace))
+    }
+
     @Test func aTenantThatRewritesAKeyIsSlowedBeforeHistoryIsCompacted() throws {
         let site = try smallStore()
         let store = site.cluster[0].core.applier.store

@@ -8,16 +8,19 @@ struct AdmissionQueues {
     var awaitingTokens: RequestsAwaitingTokens = RequestsAwaitingTokens()
     var writeBudget: WriteBudget
     var flights: TenantFlights = TenantFlights()
+    var unsent: UnsentResponses = UnsentResponses()
+    /// How long the write that is being admitted has waited in a tenant's queue.
+    var waitOfWrite: Duration = .zero
 
     init(_ configuration: MemberConfiguration) { writeBudget = WriteBudget(size: configuration.writeBudgetBytes) }
 
     /// Stops counting a write as in flight, because it has been applied.
-    /// - Returns: The write's party, if this member has counted it for one.
-    mutating func writeApplied(_ id: UInt64, at now: Instant) -> Party {
+    /// - Returns: The write, if this member has counted it for a party.
+    mutating func writeApplied(_ id: UInt64, at now: Instant) -> TenantFlights.Flight? {
         writeBudget.end(id)
-        guard !flights.isEmpty, let party = flights.end(id, at: now) else { return .outside }
-        awaitingBudget.wake(party)
-        return party
+        guard !flights.isEmpty, let flight = flights.end(id, at: now) else { return nil }
+        awaitingBudget.wake(flight.party)
+        return flight
     }
 
     /// Stops counting the writes that have been in flight for so long that they may be lost. The member calls this once
@@ -25,6 +28,7 @@ struct AdmissionQueues {
     mutating func expireWrites(_ configuration: MemberConfiguration, at now: Instant) {
         writeBudget.expire(after: configuration.electionTimeout, at: now)
         flights.expire(lost: configuration.electionTimeout, forgotten: configuration.requestTimeout, at: now)
+        unsent.tidy()
         awaitingBudget.wakeAll()
     }
 

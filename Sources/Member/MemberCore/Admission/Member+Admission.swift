@@ -161,11 +161,15 @@ extension Member {
         if !state.servesClients { admission.awaitingBudget.wakeAll() }
         while isWriteBudgetOpen || !state.servesClients, let party = admission.awaitingBudget.nextParty() {
             guard isOpen(party) || !state.servesClients else {
-                admission.awaitingBudget.pause(until: context.tenants[party]?.rateLimit?.endOfDebt(at: context.now))
+                admission.awaitingBudget.pause(until: endOfPause(of: party))
                 continue
             }
             let (id, request) = admission.awaitingBudget.takeNext()
-            if case .writeBudget(let since)? = context.pending[id]?.stage { noteBudgetWait(since: since) }
+            if case .writeBudget(let since)? = context.pending[id]?.stage {
+                noteBudgetWait(since: since)
+                if party != .outside { admission.waitOfWrite = context.now - since }
+            }
+            defer { admission.waitOfWrite = .zero }
             guard let write = context.resume(id) else { continue }
             admit(request, from: write.address.sink, in: state, hasTurn: true)
         }

@@ -88,13 +88,13 @@ extension Member {
         }
         // The write counts as in flight until now, even if its client has given up, because it has delayed other writes
         // until now.
-        let party: Party = admission.writeApplied(applied.requestID, at: context.now)
+        let flight: TenantFlights.Flight? = admission.writeApplied(applied.requestID, at: context.now)
         followTenants()
         if applied.exceedsQuota { space.raise(context) }
         leases.applied(applied.leases, context)
         if let former = applied.loweredClusterVersion { versions.lowered(from: former, at: entry.index, context) }
         if let request = context.resume(proposal: applied.requestID, type: .normal) {
-            complete(request, of: party, applied, at: entry.index)
+            complete(request, flight, applied, at: entry.index)
         } else if let proposal = context.proposals.awaitingApply.removeOwn(applied.requestID) {
             if proposal == .alarm { space.proposalEnded() } else { versions.applied(proposal, context) }
         }
@@ -102,7 +102,9 @@ extension Member {
     }
 
     /// Continues the request of a client whose entry has been applied.
-    private func complete(_ request: PendingRequest, of party: Party, _ applied: AppliedEntry, at index: LogIndex) {
+    private func complete(
+        _ request: PendingRequest, _ flight: TenantFlights.Flight?, _ applied: AppliedEntry, at index: LogIndex
+    ) {
         let address = request.address
         switch request.stage {
         case .write(_, let since, let isNested):
@@ -110,9 +112,11 @@ extension Member {
                 // The transaction's remaining reads get a new deadline, because the request timeout covers only the
                 // wait for the quorum. A client that gives up cancels them.
                 return ranges.finish(
-                    reads, for: address, of: party, until: context.latestEndOfRead, isNested: isNested, context)
+                    reads, for: address, of: flight?.party ?? .outside, until: context.latestEndOfRead,
+                    isNested: isNested, context)
             }
             answer(applied, address, isNested: isNested)
+            if let flight { attachReceipt(for: flight, to: address) }
             // The response to a physical compaction is sent later, and without the timing of its log entry.
             if !isNested, !applied.waitsForCompaction { reportStages(of: index, since: since, to: address) }
         case .leaseCheckpoint: leases.answer(LeaseWaiter(request), context)

@@ -192,6 +192,8 @@ public struct ResponseBatch: Sendable {
     public var responses: [Response] = []
     /// The timing of some of the requests that this batch answers, in the order of their responses.
     public var stages: [RequestStages] = []
+    /// The receipts of the tenants' writes that this batch answers, in the order of their responses.
+    package var receipts: [WriteReceipt] = []
     /// The messages for the receiving event loop's watches. It must process them before those of the next batch.
     public var watches: [FeedMessage] = []
     /// The member wants to drop the history up to this revision, which some half-sent responses still need; 0 if there

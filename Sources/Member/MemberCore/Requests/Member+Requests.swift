@@ -270,7 +270,9 @@ extension Member {
         admission.writeBudget.begin(id, bytes: entry.count, at: context.now)
         if let write {
             let cost: Int = WriteBudget.cost(of: entry.count) + write.keptBytes
-            admission.flights.begin(id, of: write.party, cost: cost, growth: write.growth, at: context.now)
+            let flight = TenantFlights.Flight(
+                party: write.party, cost: cost, growth: write.growth, since: context.now, waited: admission.waitOfWrite)
+            admission.flights.begin(id, flight)
             context.tenants.noteRequest(of: write.party, at: context.now)
             if write.party != .outside { context.tenants.noteWrite(of: address.client, for: write.party) }
         }

@@ -151,6 +151,12 @@ package struct ResponseBuffer {
         batches[sink].stages.append(stages)
     }
 
+    /// Attaches a receipt to the last response for the event loop `sink`.
+    mutating func add(_ receipt: WriteReceipt, for sink: SinkID) {
+        assert(batches[sink].responses.last?.callID == receipt.callID, "request \(receipt.callID) has no response")
+        batches[sink].receipts.append(receipt)
+    }
+
     package mutating func refuse(_ address: RequestToken, _ error: EtcdError) {
         ensureBatch(for: address.sink)
         batches[address.sink].responses.append(.init(callID: address.callID, range: 0..<0, error: error))

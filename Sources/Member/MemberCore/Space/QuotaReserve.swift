@@ -48,14 +48,19 @@ struct QuotaReserve {
     var rows: ReadJob.Rows = .unchecked
 
     /// Returns nil unless the configuration has a quota and a reserve.
-    init?(_ configuration: MemberConfiguration, hasTenants: Bool, now: Instant) {
-        size = Int(configuration.reserveBytes(hasTenants: hasTenants))
+    init?(_ configuration: MemberConfiguration, byDefault: Bool, now: Instant) {
+        size = Int(configuration.reserveBytes(byDefault: byDefault))
         guard let quota = configuration.quotaBytes, size > 0 else { return nil }
         self.quota = Int(quota)
         shares = ReserveShares(size: size)
         nextSample = now
         nextCompaction = now
         nextRefusalLine = now
+    }
+
+    /// Returns whether the store has passed its quota under a reserve, and has not come back below it.
+    static func isInUse(_ context: MemberContext) -> Bool {
+        (try? context.applier.backend.get(MartletKey.reserveMarks, in: .martlet)) != nil
     }
 
     private func percent(_ share: Int) -> Int { quota / 100 * share }
@@ -289,7 +294,7 @@ extension MemberConfiguration {
     /// its first write on which writers to refuse. This call blocks.
     /// - Parameter sizes: The sizes of the store's rows. Without them the rows are read again.
     package func scan(_ store: KeyValueStore, sizes: RowSizes?) throws(StoreError) {
-        QuotaReserve(self, hasTenants: !store.tenants.isEmpty, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
+        QuotaReserve(self, byDefault: !store.tenants.isEmpty, now: Instant(nanoseconds: 0))?.beginLedger(of: store)
         if let sizes { store.scanRows(sizes) }
         while store.hasRowsToScan { try store.scanRows(limit: MemberLimits.readsPerIteration) }
     }

@@ -35,19 +35,27 @@ extension Member {
         // The accounts begin with a new store's present state, so the puts that led to it are not charged.
         if isNewStore { store.takeTenantPuts { _, _ in } }
         context.tenants.follow(store, isNew: isNewStore, at: context.now)
-        context.applier.limits.quotaBytes = context.alarmBytes ?? 0
-        if context.reserveBytes == 0 {
-            reserve = nil
-            store.ledger = nil
-        } else if reserve == nil {
-            reserve = QuotaReserve(context.configuration, hasTenants: !store.tenants.isEmpty, now: context.now)
-        }
+        updateReserve()
         admission.awaitingBudget.wakeAll()
         let former = exchange(&ignoredDefinitions, with: Set(store.tenants.ignored.map(\.key)))
         for definition in store.tenants.ignored where !former.contains(definition.key) {
             context.log(
                 .warn, "a tenant's definition is ignored",
                 ["key": ReserveStatistics.text(Array(definition.key.prefix(256))), "reason": definition.reason])
+        }
+    }
+
+    /// Begins or ends the reserve that `--quota-policy=auto` gives a cluster with tenants. It outlasts the last tenant
+    /// until the store is below its quota again, or the alarm would stop everybody at once.
+    func updateReserve() {
+        context.hasReserveByDefault =
+            !context.tenants.isEmpty || context.configuration.hasReserve == nil && QuotaReserve.isInUse(context)
+        context.applier.limits.quotaBytes = context.alarmBytes ?? 0
+        if context.reserveBytes == 0 {
+            reserve = nil
+            context.applier.store.ledger = nil
+        } else if reserve == nil {
+            reserve = QuotaReserve(context.configuration, byDefault: context.hasReserveByDefault, now: context.now)
         }
     }
 
@@ -92,8 +100,23 @@ extension Member {
     func isOpen(_ party: Party) -> Bool { context.tenants.isEmpty || isWithinRate(party) && isWithinWindow(party) }
 
     func isWithinWindow(_ party: Party) -> Bool {
-        admission.flights.cost(of: party) < admission.flights.window
-            || !context.tenants.hasNeighbours(party, at: context.now)
+        !context.tenants.hasNeighbours(party, at: context.now)
+            || admission.flights.cost(of: party) + admission.unsent.cost(of: party) < admission.flights.window
+    }
+
+    /// Returns when to look again at a party that is not open, or nil if the end of one of its writes will wake it.
+    func endOfPause(of party: Party) -> Instant? {
+        if let end = context.tenants[party]?.rateLimit?.endOfDebt(at: context.now) { return end }
+        let awaitsApply: Bool = admission.unsent.cost(of: party) == 0 && admission.flights.cost(of: party) > 0
+        return awaitsApply ? nil : context.now + UnsentResponses.pollInterval
+    }
+
+    /// Attaches a receipt to the response that has just been added for an applied write.
+    func attachReceipt(for flight: TenantFlights.Flight, to address: RequestToken) {
+        guard flight.waited > .zero || context.tenants.hasNeighbours(flight.party, at: context.now) else { return }
+        let receipt = WriteReceipt(callID: address.callID, waited: flight.waited)
+        admission.unsent.add(receipt, cost: flight.cost, of: flight.party)
+        context.responses.add(receipt, for: address.sink)
     }
 
     func isWithinRate(_ party: Party) -> Bool {

@@ -17,8 +17,8 @@ struct ReadOfParty {
 
 // These methods find the party to which a request belongs.
 extension MemberContext {
-    /// Returns the party of a user's requests that name no key: the first tenant in whose prefix the user has a
-    /// permission.
+    /// Returns the party of a user's requests that name no key: the first tenant in whose prefix the user may
+    /// write.
     func party(ofUser name: [UInt8]) -> Party {
         guard applier.auth.isEnabled, let user = applier.auth.user(name), !user.roles.contains(AuthStore.rootRole)
         else { return .outside }
@@ -28,7 +28,8 @@ extension MemberContext {
         if let known = tenants.partiesOfUsers.parties[name] { return known }
         let permissions: [Permission] = user.roles.flatMap { applier.auth.role($0)?.permissions ?? [] }
         let table: TenantTable = applier.store.tenants
-        let party: Party = permissions.lazy.compactMap { table.owner(of: $0.key)?.name }.first ?? .outside
+        let party: Party =
+            permissions.lazy.filter { $0.kind != .read }.compactMap { table.owner(of: $0.key)?.name }.first ?? .outside
         tenants.partiesOfUsers.parties[name] = party
         return party
     }

@@ -7,12 +7,14 @@ internal import Platform
 /// flight. The window grows with the shortest time that a write has recently taken, so that distant members do not
 /// limit a tenant's throughput. A queue cannot raise that minimum, and so cannot widen the window.
 struct TenantFlights {
-    private struct Flight {
+    struct Flight {
         let party: Party
         /// The cost against the party's window. It becomes 0 when the write may have been lost.
         var cost: Int
         let growth: [(tenant: Party, bytes: Int)]
         let since: Instant
+        /// How long the write had waited before it was proposed.
+        let waited: Duration
     }
 
     private static let smallestWindow: Int = 32 << 10
@@ -39,17 +41,15 @@ struct TenantFlights {
         return max(Self.smallestWindow, Int(latency.inSeconds * 1000 * Self.windowPerMillisecond))
     }
 
-    mutating func begin(
-        _ id: UInt64, of party: Party, cost: Int, growth: [(tenant: Party, bytes: Int)], at now: Instant
-    ) {
-        flights[id] = Flight(party: party, cost: cost, growth: growth, since: now)
-        Self.add(cost, to: &costs[party])
-        for (tenant, bytes) in growth { Self.add(bytes, to: &growths[tenant]) }
+    mutating func begin(_ id: UInt64, _ flight: Flight) {
+        flights[id] = flight
+        Self.add(flight.cost, to: &costs[flight.party])
+        for (tenant, bytes) in flight.growth { Self.add(bytes, to: &growths[tenant]) }
     }
 
     /// Ends a write that has been applied.
-    /// - Returns: Its party, or nil if this member has no such write in flight.
-    mutating func end(_ id: UInt64, at now: Instant) -> Party? {
+    /// - Returns: The write, or nil if this member has no such write in flight.
+    mutating func end(_ id: UInt64, at now: Instant) -> Flight? {
         guard let flight = remove(id) else { return nil }
         let latency: Duration = now - flight.since
         if let (former, current, since) = shortest, now - since < Self.latencyPeriod {
@@ -57,7 +57,7 @@ struct TenantFlights {
         } else {
             shortest = (shortest?.current ?? latency, latency, now)
         }
-        return flight.party
+        return flight
     }
 
     /// Gives up on old writes. Takes O(writes in flight).

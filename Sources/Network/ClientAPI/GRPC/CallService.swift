@@ -411,8 +411,12 @@ extension CallService {
         logsEachCall = logger.logLevel <= .debug
         for batch in batches {
             var stages = batch.stages[...]
+            var receipts = batch.receipts[...]
             for response in batch.responses {
-                pass(response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now)
+                let receipt = receipts.first?.callID == response.callID ? receipts.popFirst() : nil
+                pass(
+                    response, batch.bytes, stages.first?.callID == response.callID ? stages.popFirst() : nil, now,
+                    waited: receipt?.waited)
             }
             if batch.revokedPinRevision > 0 { reads.revokePins(through: batch.revokedPinRevision) }
             if batch.watches.isEmpty { continue }
@@ -422,7 +426,13 @@ extension CallService {
         batches.removeAll(keepingCapacity: true)
     }
 
-    func pass(_ response: ResponseBatch.Response, _ bytes: [UInt8], _ stages: RequestStages?, _ now: NIODeadline) {
+    /// Passes a response of the member to whoever waits for it.
+    /// - Parameter waited: how long a write has waited for its tenant's rate or turn. The metrics and the log of slow
+    ///   calls leave that time out, so that one tenant's backlog neither floods the log nor raises the alerts.
+    func pass(
+        _ response: ResponseBatch.Response, _ bytes: [UInt8], _ stages: RequestStages?, _ now: NIODeadline,
+        waited: Duration? = nil
+    ) {
         if let plan = response.plan { return reads.read(plan, for: response.callID) }
         guard let waiter = pendingCalls.remove(response.callID) else { return }
         switch waiter {
@@ -439,7 +449,8 @@ extension CallService {
             if let error { promise.fail(error) } else { promise.succeed(Array(bytes[response.range])) }
         case .inner(let receive): receive(response, bytes)
         case .part(let reader): reads.receive(response, bytes, for: reader)
-        case .call(let call):
+        case .call(var call):
+            if let waited { call.start = min(now, call.start + TimeAmount(waited)) }
             observe(call, response, bytes, now, isPart: response.next != nil)
             unregister(call)
             if isCancelled(call, now) {

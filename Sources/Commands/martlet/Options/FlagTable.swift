@@ -324,8 +324,7 @@ package enum FlagTable {
                 "Write the WAL through the page cache, as etcd does: for a disk on which short direct writes are slow."),
             .text(
                 "quota-policy", "auto", \.quotaPolicy, kind: .choice(["auto", "alarm", "reserve"]),
-                "At the quota refuse all puts (alarm), as etcd does, or compact early and refuse only writers that "
-                    + "grow (reserve). With auto, the reserve applies while tenants are defined."),
+                "At the quota refuse all puts, as etcd does, or only writers that grow; auto is reserve with tenants."),
             .bool(
                 "manual-nospace-disarm", "false", \.manualNoSpaceDisarm,
                 "Keep the NOSPACE alarm until an operator disarms it, as etcd does, even if there is space again."),

@@ -172,10 +172,13 @@ import Testing
         try await withClient(withoutKeepalive([server.endpoint])) { client in
             let kept: Task<Int64, any Error> = Task { try await client.put("k", "v") }
             try await eventually { requests.value == 1 }
-            try await withThrowingTaskGroup(of: Void.self) { group in
-                for _ in 0..<count { group.addTask { _ = try? await client.get("k") } }
-                try await eventually { requests.value == count + 1 }
-                group.cancelAll()
+            // The calls come in batches, because a debug build takes minutes for thousands of open streams.
+            for sent in stride(from: 500, through: count, by: 500) {
+                try await withThrowingTaskGroup(of: Void.self) { group in
+                    for _ in 0..<500 { group.addTask { _ = try? await client.get("k") } }
+                    try await eventually { requests.value >= sent + 1 }
+                    group.cancelAll()
+                }
             }
             try await eventually { server.received(.reset).count >= min(count, 4_000) }
             let oldest: [Frame] = server.received(.reset).prefix(300).flatMap { Frame.success($0.stream) }

@@ -170,7 +170,8 @@ import Testing
         }
         defer { server.close() }
         try await withClient(withoutKeepalive([server.endpoint])) { client in
-            let kept: Task<Int64, any Error> = Task { try await client.put("k", "v") }
+            // This call has to outlast all the steps below.
+            let kept: Task<Int64, any Error> = Task { try await client.withTimeout(patience * 10).put("k", "v") }
             try await eventually { requests.value == 1 }
             // The calls come in batches, because a debug build takes minutes for thousands of open streams.
             for sent in stride(from: 500, through: count, by: 500) {

@@ -36,6 +36,7 @@ import Testing
         "delays": ["puts under a delay"],
         "runaway": ["runaway refused", "early compactions"],
         "flood": ["flood compactions", "flood leases"],
+        "tenants": ["tenants refused", "tenants' writes"],
         "leases": ["locks taken", "leases renewed"],
         "renewals": ["renewals answered late"],
         "holders": ["renewals acknowledged", "promises checked"],

@@ -7,6 +7,8 @@ package import Base
 package struct TenantTable: Sendable, Equatable {
     /// The most tenants that a cluster can have. Further definitions are ignored.
     package static let limit: Int = 4096
+    /// The most definitions that a member reads, in the order of their keys. It bounds the work for each change.
+    package static let definitionLimit: Int = 2 * limit
 
     /// A key under ``Tenant/definitionsPrefix``, and the result of decoding it.
     package struct Definition: Sendable {

@@ -97,9 +97,14 @@ extension KeyValueStore {
         let known: [Revision: TenantTable.Definition] = exchange(&tenantRecords.definitions, with: [:])
         var definitions: [TenantTable.Definition] = []
         forEachLiveKey(from: Tenant.definitionsPrefix, to: Tenant.definitionsEnd) { key, record in
+            guard definitions.count < TenantTable.definitionLimit else {
+                definitions.append(.init(key: Array(key), unreadable: "there are too many definitions from here on"))
+                return false
+            }
             let definition = known[record.modified] ?? readDefinition(Array(key), record)
             tenantRecords.definitions[record.modified] = definition
             definitions.append(definition)
+            return true
         }
         return definitions
     }
@@ -115,18 +120,23 @@ extension KeyValueStore {
     }
 
     private func countLeases(of tenant: Tenant) -> Int {
+        if leases.attached.isEmpty { return 0 }
         var found: Set<LeaseID> = []
         forEachLiveKey(from: tenant.prefix, to: tenant.prefixEnd) { key, record in
             if record.hasLease, let id = leases.lease(of: Array(key)) { found.insert(id) }
+            return true
         }
         return found.count
     }
 
-    private func forEachLiveKey(from start: [UInt8], to end: [UInt8], _ body: (ArraySlice<UInt8>, KeyRecord) -> Void) {
+    /// Passes the live keys of a range to `body`, until it returns false.
+    private func forEachLiveKey(from start: [UInt8], to end: [UInt8], _ body: (ArraySlice<UInt8>, KeyRecord) -> Bool) {
         let index: KeyIndex = index
         index.forEachRun(from: start.span.bytes, to: end.span.bytes) { leaf, slots in
             for slot in slots where !index.leaves[leaf].records[slot].isTombstone {
-                body(index.leaves[leaf].keys.key(at: slot), index.leaves[leaf].records[slot])
+                guard body(index.leaves[leaf].keys.key(at: slot), index.leaves[leaf].records[slot]) else {
+                    return false
+                }
             }
             return true
         }

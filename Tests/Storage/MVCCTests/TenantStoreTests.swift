@@ -66,6 +66,19 @@ import Testing
         #expect(real.store.tenants.tenants.map(\.name) == ["a"])
     }
 
+    @Test func aFloodOfDefinitionsIsReadOnlyUpToALimit() throws {
+        let real = try TestStore()
+        let flood = Etcdserverpb_TxnRequest.with {
+            $0.success = (0..<TenantTable.definitionLimit + 100).map { number in
+                .with { $0.requestPut.key = Data(Tenant.key(of: "junk\(number)")) }
+            }
+        }
+        _ = try real.txn(flood)
+        try define("a", prefix: "/a/", in: real)
+        #expect(
+            real.store.tenants.tenants.count == 1 && real.store.tenants.ignored.count == TenantTable.definitionLimit)
+    }
+
     @Test(arguments: ["/ci/job-%d/log", "/job-%d/log"], [false, true])
     func anIdlePrefixIsNotNamedAsWhatFillsTheStore(layout: String, growsAfterTheScan: Bool) throws {
         let real = try TestStore()

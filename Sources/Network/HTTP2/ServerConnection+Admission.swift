@@ -1,4 +1,4 @@
-internal import MartletAdmission
+package import MartletAdmission
 internal import MartletConnections
 public import NIOCore
 
@@ -31,6 +31,20 @@ extension ServerConnection {
     public func lastProgress(of stream: StreamID) -> NIODeadline? {
         streamingSlot(stream).map { .uptimeNanoseconds(UInt64(account.lastProgress(of: $0))) }
     }
+
+    /// Records the party whose keys a call of this connection has been allowed to use. All connections that serve
+    /// several tenants, as a proxy's do, form one further party.
+    package func serve(_ served: Party, at now: NIODeadline) {
+        if served != .outside, served != party { party = party == .outside ? served : Self.sharedParty }
+        loop.turns.note(party, at: now)
+    }
+
+    /// No tenant can have this name.
+    private static let sharedParty: Party = "*"
+
+    /// Whether there is memory for input that waits for its turn. If not, it is handled at once, under the usual
+    /// limits.
+    var mayDeferInput: Bool { level.held.uncredited < level.budget.bytes / 4 }
 
     var level: MemoryLevel { loop.memory.level }
     var time: Int64 { Int64(now.uptimeNanoseconds) }

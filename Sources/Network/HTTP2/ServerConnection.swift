@@ -40,6 +40,8 @@ public final class ServerConnection {
     /// its memory limit. They are refused at the end of the read, unless memory is granted to them by then.
     var slotsOverLimit: [Int] = []
     var hasNarrowWindows: Bool = false
+    /// The party with whose other connections this one takes turns; see ``SocketTurns``.
+    var party: Party = .outside
     /// Whether the client has answered the ping that is sent when its streams make no progress; nil before that ping.
     /// An answer shows that the streams block each other, while silence shows that the client has merely paused.
     var hasAnsweredProbe: Bool?

@@ -15,6 +15,7 @@ final class ServerLoop {
     var openStreams = 0
     /// The connections, by ID, that wait for memory for their requests, or for the service to be ready.
     let waiters: Waiters<UInt32>
+    let turns: SocketTurns
 
     private let eventLoop: any EventLoop
     private var connections: [UInt32: ServerConnection] = [:]
@@ -30,6 +31,7 @@ final class ServerLoop {
         self.configuration = configuration
         paths = PathTable(service: service)
         waiters = Waiters(eventLoop: eventLoop)
+        turns = SocketTurns(eventLoop: eventLoop)
         memory = MemoryShare(of: configuration.memory, on: eventLoop)
         memory.findStalled = { [weak self] level in self?.connections.values.compactMap { $0.findStalled(level) } ?? []
         }

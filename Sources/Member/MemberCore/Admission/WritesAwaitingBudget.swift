@@ -1,4 +1,5 @@
 internal import HeapModule
+internal import MartletAdmission
 internal import Platform
 
 /// The writes that wait outside the log. They are served fairly by bytes, first among parties and then among each

@@ -93,7 +93,7 @@ struct RangeReads {
         var read: Read = read
         read.job.party = kind.party
         if body.readsKeys { context.tenants[kind.party]?.countRead() }
-        context.tenants.noteRequest(of: kind.party, at: context.now)
+        context.noteRequest(of: kind.party, from: read.address)
         guard context.tenants.hasNeighbours(kind.party, at: context.now) else { return beginOrQueue(read, context) }
         if turns.hasSpentSlice(kind.party) || kind.isLarge && (turns.hasPlan(kind.party) || queue.contains(kind.party))
         {

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import Platform

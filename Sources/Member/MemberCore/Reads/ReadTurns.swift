@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import MartletMVCC
 internal import Platform
 

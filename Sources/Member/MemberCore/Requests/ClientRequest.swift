@@ -1,4 +1,5 @@
 public import Base
+package import MartletAdmission
 public import MartletAuth
 public import MartletBackend
 public import MartletEtcdProto
@@ -194,6 +195,9 @@ public struct ResponseBatch: Sendable {
     public var stages: [RequestStages] = []
     /// The receipts of the tenants' writes that this batch answers, in the order of their responses.
     package var receipts: [WriteReceipt] = []
+    /// While tenants are defined: the parties of the calls that have passed the check of their rights since the last
+    /// batch. They come no later than the calls' responses, and cause no batch of their own.
+    package var parties: [(callID: UInt64, party: Party)] = []
     /// The messages for the receiving event loop's watches. It must process them before those of the next batch.
     public var watches: [FeedMessage] = []
     /// The member wants to drop the history up to this revision, which some half-sent responses still need; 0 if there

@@ -273,7 +273,7 @@ extension Member {
             let flight = TenantFlights.Flight(
                 party: write.party, cost: cost, growth: write.growth, since: context.now, waited: admission.waitOfWrite)
             admission.flights.begin(id, flight)
-            context.tenants.noteRequest(of: write.party, at: context.now)
+            context.noteRequest(of: write.party, from: address)
             if write.party != .outside { context.tenants.noteWrite(of: address.client, for: write.party) }
         }
         context.awaitApply(

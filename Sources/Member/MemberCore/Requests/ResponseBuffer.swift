@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 package import MartletEtcdProto
 package import MartletMVCC
 package import MartletWatch
@@ -149,6 +150,12 @@ package struct ResponseBuffer {
             batches[sink].responses.last?.callID == stages.callID,
             "the sink expects stages in the order of the responses, and request \(stages.callID) has none")
         batches[sink].stages.append(stages)
+    }
+
+    /// Tells a call's event loop to which party the call belongs; see ``ResponseBatch/parties``.
+    mutating func note(_ party: Party, of address: RequestToken) {
+        ensureBatch(for: address.sink)
+        batches[address.sink].parties.append((address.callID, party))
     }
 
     /// Attaches a receipt to the last response for the event loop `sink`.

@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto

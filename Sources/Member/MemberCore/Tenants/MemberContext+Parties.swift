@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletAdmission
 internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto
@@ -17,6 +18,12 @@ struct ReadOfParty {
 
 // These methods find the party to which a request belongs.
 extension MemberContext {
+    /// Records that a permitted request belongs to `party`, and tells its event loop.
+    func noteRequest(of party: Party, from address: RequestToken) {
+        tenants.noteRequest(of: party, at: now)
+        responses.note(party, of: address)
+    }
+
     /// Returns the party of a user's requests that name no key: the first tenant in whose prefix the user may
     /// write.
     func party(ofUser name: [UInt8]) -> Party {

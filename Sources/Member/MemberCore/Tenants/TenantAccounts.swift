@@ -1,21 +1,11 @@
+internal import MartletAdmission
 internal import MartletMVCC
 internal import MartletTenancy
 internal import Platform
 
-/// Those among whom a member shares its time: each tenant, and as one further party all keys outside their prefixes.
-/// A tenant's party has its name.
-typealias Party = String
-
-extension Party {
-    /// The party of the keys that belong to no tenant. In a cluster without tenants it is the only one.
-    static let outside: Party = ""
-}
-
 /// The accounts of all tenants at one member. The member calls `follow` when the store's table may have changed, and
 /// `tick` once a tick. See docs/internals/tenants.md.
 struct TenantAccounts {
-    /// A party counts as active for this long after its last request.
-    private static let activePeriod: Duration = .seconds(10)
     /// The member does not learn when a connection ends, so it forgets all of them when it knows this many.
     private static let knownClients: Int = 65_536
     private static let samplingInterval: Duration = .milliseconds(2500)
@@ -23,10 +13,7 @@ struct TenantAccounts {
     private var accounts: [Party: TenantAccount] = [:]
     /// The store's `tenantChanges` at the last call of `follow`.
     private(set) var changes: Int = 0
-    /// The party of the newest request, and the time of that request.
-    private var latest: (party: Party, at: Instant)?
-    /// The time of the newest request of any other party than the one in `latest`.
-    private var latestOfOthers: Instant?
+    private var active = ActiveParties()
     /// The tenant for which each connection has written, or nil if it has written for several, as a proxy's does.
     private var tenantsOfClients: [ClientKey: Party?] = [:]
     private var sampledAt: (older: Instant, newer: Instant)
@@ -60,10 +47,7 @@ struct TenantAccounts {
     }
 
     /// Records that the member serves a request of `party`.
-    mutating func noteRequest(of party: Party, at now: Instant) {
-        if let latest, latest.party != party { latestOfOthers = latest.at }
-        latest = (party, now)
-    }
+    mutating func noteRequest(of party: Party, at now: Instant) { active.note(party, at: now.nanoseconds) }
 
     /// Records that a connection writes for a tenant.
     mutating func noteWrite(of client: ClientKey, for tenant: Party) {
@@ -80,8 +64,7 @@ struct TenantAccounts {
 
     /// Returns whether another party is active at this member. Only then is a party held to its share.
     func hasNeighbours(_ party: Party, at now: Instant) -> Bool {
-        guard !isEmpty, let last = latest?.party == party ? latestOfOthers : latest?.at else { return false }
-        return now - last < Self.activePeriod
+        !isEmpty && active.hasNeighbours(party, at: now.nanoseconds)
     }
 
     mutating func tick(at now: Instant) {

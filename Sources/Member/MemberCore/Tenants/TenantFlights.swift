@@ -1,3 +1,4 @@
+internal import MartletAdmission
 internal import Platform
 
 /// The writes that a member has proposed but not yet applied, by party. The member keeps them only while tenants are

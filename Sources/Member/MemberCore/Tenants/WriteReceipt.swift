@@ -1,3 +1,5 @@
+internal import MartletAdmission
+
 /// Accompanies the response to a write that has taken turns with other tenants' writes. The receiver of the response
 /// must not keep it: the write counts against its party's window until the receipt is released.
 package final class WriteReceipt: Sendable {

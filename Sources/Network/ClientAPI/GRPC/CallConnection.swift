@@ -1,5 +1,5 @@
 internal import Base
-internal import MartletAdmission
+package import MartletAdmission
 package import MartletConnections
 package import MartletHTTP2
 package import NIOCore
@@ -18,6 +18,8 @@ package protocol CallConnection: AnyObject, SendableMetatype {
     func endWork(requestBytes: Int)
     /// Returns the number that identifies a stream's client to the member; see ``ClientRequest/client``.
     func client(of stream: StreamID) -> UInt32
+    /// Records the party whose keys a call has been allowed to use; see ``ServerConnection/serve(_:at:)``.
+    func serve(_ party: Party, at now: NIODeadline)
     var remoteAddress: SocketAddress? { get }
     /// Returns the address of the client that opened a stream. It can differ between streams, because the JSON gateway
     /// presents all its HTTP clients as one connection.
@@ -48,6 +50,7 @@ package struct CallKey: Hashable, Sendable {
 extension CallConnection {
     package static var announcesLengths: Bool { true }
     package var heldResponses: Int { 0 }
+    package func serve(_ party: Party, at now: NIODeadline) {}
     package func remoteAddress(of stream: StreamID) -> SocketAddress? { remoteAddress }
 }
 

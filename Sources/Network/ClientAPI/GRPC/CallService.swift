@@ -410,6 +410,9 @@ extension CallService {
         let now = NIODeadline.now()
         logsEachCall = logger.logLevel <= .debug
         for batch in batches {
+            for (callID, party) in batch.parties {
+                if case .call(let call)? = pendingCalls[callID] { call.connection.serve(party, at: now) }
+            }
             var stages = batch.stages[...]
             var receipts = batch.receipts[...]
             for response in batch.responses {

@@ -50,6 +50,23 @@ import Testing
         #expect(try site.put("/ci/more", bytes: 10_000) == nil)
     }
 
+    @Test func aMemberThatLearnsATenantFromASnapshotEnforcesItsLimit() throws {
+        let site = try TenantSite(members: 3) { ($0.snapshotCount, $0.snapshotCatchUpEntries) = (5, 1) }
+        let leader = try #require(site.cluster.leader)
+        let follower = (leader + 1) % 3
+        site.cluster.cutOff = [follower]
+        let tenant = try Tenant(name: "ci", prefix: "/ci/", maxBytes: 305_000)
+        let definition = try KV.put("__martlet/tenants/ci", String(decoding: tenant.encoded, as: UTF8.self))
+        #expect(try site.error(of: definition, at: leader) == nil)
+        #expect(try fill(site, at: leader) == 30)
+        try site.cluster.pass(.seconds(2))
+        site.cluster.cutOff = []
+        #expect(try site.cluster.run { $0[follower].core.revision == $0[leader].core.revision })
+        #expect(site.cluster.snapshotsSent > 0)
+        #expect(try site.put("/ci/more", bytes: 10_000, at: follower) == .noSpace)
+        #expect(try site.usage(of: "ci", at: follower).bytes == site.usage(of: "ci", at: leader).bytes)
+    }
+
     @Test func aTransactionCountsWithItsLargerBranch() throws {
         let site = try TenantSite(maxBytes: 10_000)
         let nested: Etcdserverpb_RequestOp = .with { $0.requestTxn.failure = [operation(put: "/ci/b", bytes: 6000)] }

@@ -1,7 +1,7 @@
 package enum Version {
     /// The version of etcd with the same API, flags and formats.
     package static let api = "3.7.1"
-    package static let martlet = "0.5.0"
+    package static let martlet = "0.6.0"
 
     /// The version of the compiler, derived from the language version.
     package static var swift: String {

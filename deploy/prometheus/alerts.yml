@@ -159,8 +159,8 @@ groups:
         annotations:
           summary: The quota is reached, and writers that grow are refused.
           description: >-
-            Leases, updates and deletes go on. The log of {{ $labels.instance }} and `martletctl doctor` name the
-            prefix. If a runaway writes there, stop it and delete its keys. Otherwise raise --quota-backend-bytes.
+            Leases, updates and deletes go on. The log of {{ $labels.instance }} names the prefix.
+            If a runaway writes there, stop it and delete its keys. Otherwise raise --quota-backend-bytes.
       - alert: MartletTenantNearItsLimit
         # All members report the same size, so the rule fires once for each tenant.
         expr: max without (instance, pod) (martlet_tenant_bytes / martlet_tenant_max_bytes) > 0.9

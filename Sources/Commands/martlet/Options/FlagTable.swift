@@ -283,7 +283,7 @@ package enum FlagTable {
                 "Log a warning for entries and reads that take longer than this to apply."),
             .duration(
                 "corrupt-check-time", "0s", \.corruptCheckTime,
-                "Interval between comparisons of the members' data; 0 disables them."),
+                "Interval between comparisons of the members' data; with 0, three or more Martlets compare daily."),
             .duration(
                 "compact-hash-check-time", "1m0s", \.compactHashCheckTime,
                 "Interval between comparisons of compaction hashes; requires the feature gate CompactHashCheck."),

@@ -64,7 +64,7 @@ package struct TenantSurvey: Sendable {
 
     private static func ask(_ client: EtcdClient, expecting id: UInt64?) async throws -> Answer {
         var status: MemberStatus?
-        // etcd shows the status only to root.
+        // Older releases of etcd show the status only to root.
         do { status = try await client.status() } catch let error as ClientError where !error.isTransient {}
         if let id, let status, status.id != id { return .failure("another member answers at its URL") }
         do {

@@ -1,4 +1,3 @@
-internal import Glibc
 internal import MartletAdmission
 internal import NIOCore
 
@@ -16,22 +15,18 @@ final class SocketTurns {
         var waiting: CircularBuffer<ServerConnectionHandler> = CircularBuffer(initialCapacity: 0)
     }
 
-    static func knob(_ name: String, _ value: Int64) -> Int64 {
-        getenv(name).flatMap { Int64(String(cString: $0)) } ?? value
-    }
-
-    /// A party pays this multiple of the time that its input has taken. Its requests cost about as much again later,
-    /// when they are applied and answered.
-    private static let price: Int64 = knob("KNOB_PRICE", 4)
+    /// A party pays this multiple of the time that its input has taken, so it gets a quarter of the loop's time. Its
+    /// requests cost about as much again later, when they are applied and answered.
+    private static let price: Int64 = 4
     /// How far a party may be in debt before its input waits, so that a short burst is not delayed.
-    private static let credit: TimeAmount = .microseconds(knob("KNOB_CREDIT", 4000))
+    private static let credit: TimeAmount = .milliseconds(4)
     /// The bounds on the time that is charged for one read. A longer one has usually waited for the processor or the
     /// disk.
     private static let chargedTimes: ClosedRange<TimeAmount> =
-        .microseconds(5)...(.microseconds(knob("KNOB_MOST", 1000)))
+        .microseconds(5)...(.milliseconds(1))
     /// The time for which waiting input is handled before the loop reads its sockets again. It does that only when no
     /// task is due, so a pause follows.
-    private static let step: TimeAmount = .microseconds(knob("KNOB_STEP", 250))
+    private static let step: TimeAmount = .microseconds(250)
     private static let pause: TimeAmount = .microseconds(50)
 
     private let eventLoop: any EventLoop

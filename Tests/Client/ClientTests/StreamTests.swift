@@ -163,7 +163,10 @@ import Testing
     }
 
     /// NIO remembers a limited number of resets. Above that number the client must leave the connection.
-    @Test(arguments: [500, 9_000]) func lateAnswersToCancelledCallsHarmNoOtherCall(count: Int) async throws {
+    /// - Parameter answers: how many of the oldest calls get a late answer. NIO forgets the oldest resets first, and
+    ///   searches its whole list for each late frame, so the large case has few answers.
+    @Test(arguments: [(500, 300), (9_000, 3)])
+    func lateAnswersToCancelledCallsHarmNoOtherCall(count: Int, answers: Int) async throws {
         let requests: Locked<Int> = Locked(0)
         let server = try await ScriptedServer(maxStreams: 10_000) { frame, _ in
             if frame.endsRequest { requests.change { $0 += 1 } }
@@ -182,7 +185,7 @@ import Testing
                 }
             }
             try await eventually { server.received(.reset).count >= min(count, 4_000) }
-            let oldest: [Frame] = server.received(.reset).prefix(300).flatMap { Frame.success($0.stream) }
+            let oldest: [Frame] = server.received(.reset).prefix(answers).flatMap { Frame.success($0.stream) }
             server.connections[0].send(oldest + Frame.success(1))
             _ = try await kept.value
         }

@@ -71,7 +71,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [Server.martlet, .etcd35]) func logsInAgainWhenItsTokenIsRefused(server: Server) async throws {
+    @Test(arguments: Server.recent) func logsInAgainWhenItsTokenIsRefused(server: Server) async throws {
         guard let etcdctl = Programs.etcdctl("3.5", for: "users") else { return }
         try await withCluster(server) { members, anonymous in
             let ctl = EtcdCtl(path: etcdctl, endpoint: members[0].endpoint)

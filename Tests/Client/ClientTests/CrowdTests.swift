@@ -4,7 +4,8 @@ import Testing
 
 /// Many waiters and many calls of one client.
 @Suite(.needsOwnProcess) struct CrowdTests {
-    @Test(arguments: [Server.martlet, .etcd35]) func leasesAreRenewedTogetherAndLostAlone(server: Server) async throws {
+    @Test(arguments: Server.recent + Server.behindNginx)
+    func leasesAreRenewedTogetherAndLostAlone(server: Server) async throws {
         try await withCluster(server) { members, client in
             let (leases, end) = (Locked<[LeaseID]>([]), ContinuousClock.now + .seconds(4))
             let holders = (0..<40).map { _ in
@@ -41,7 +42,8 @@ import Testing
         }
     }
 
-    @Test(arguments: [Server.martlet, .etcd35]) func theWaitersOfASemaphoreShareAWatch(server: Server) async throws {
+    @Test(arguments: Server.recent + Server.behindNginx)
+    func theWaitersOfASemaphoreShareAWatch(server: Server) async throws {
         try await withCluster(server) { members, direct in
             let (client, member, count) = (direct.namespaced("app/"), members[0], 40)
             let state = Locked((isOpen: false, inside: 0, most: 0))

@@ -7,7 +7,7 @@ import Testing
 
 /// Members and connections that stay, and say nothing.
 @Suite(.needsOwnProcess) struct HungMemberTests {
-    @Test(arguments: [Server.martlet, .etcd35]) func aMirrorLeavesAFrozenMember(server: Server) async throws {
+    @Test(arguments: Server.recent) func aMirrorLeavesAFrozenMember(server: Server) async throws {
         try await withCluster(server, size: 3, arguments: takesPings) { members, _ in
             let members = members
             try await withClient(impatient(members.map(\.endpoint))) { client in

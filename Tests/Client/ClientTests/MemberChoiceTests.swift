@@ -45,7 +45,7 @@ import Testing
         return number
     }
 
-    @Test(arguments: [Server.martlet, .etcd35], [false, true])
+    @Test(arguments: Server.recent, [false, true])
     func callsGoAroundAFrozenMember(server: Server, isLeader: Bool) async throws {
         try await withCluster(server, size: 3) { members, direct in
             let members = members

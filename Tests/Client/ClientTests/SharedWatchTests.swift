@@ -35,7 +35,7 @@ import Testing
     }
 
     @Test(arguments: Server.allCases) func aRefusalEndsOneWatch(server: Server) async throws {
-        try await withCluster(server) { members, anonymous in
+        try await withCluster(server) { _, anonymous in
             try await anonymous.addUser("root", password: "secret")
             try await anonymous.addRole("root")
             try await anonymous.grantRole("root", to: "root")
@@ -44,7 +44,8 @@ import Testing
             try await anonymous.grantPermission(Permission(.readWrite, .prefix("a")), to: "reader")
             try await anonymous.grantRole("reader", to: "ann")
             try await anonymous.enableAuthentication()
-            var (ann, root) = (impatient([members[0].endpoint]), impatient([members[0].endpoint]))
+            var ann: EtcdClient.Configuration = impatient(anonymous.eachEndpoint.map(\.endpoint))
+            var root: EtcdClient.Configuration = ann
             (ann.keepaliveInterval, ann.credentials) = (nil, .password(user: "ann", password: "secret"))
             root.credentials = .password(user: "root", password: "secret")
             try await withClient(ann) { client in
@@ -64,7 +65,7 @@ import Testing
     }
 
     /// - Parameter overtakes: the restored cluster has passed the old revision before the client reaches it.
-    @Test(arguments: [Server.martlet, .etcd35], [false, true])
+    @Test(arguments: Server.recent, [false, true])
     func aRestoredClusterIsNoticed(server: Server, overtakes: Bool) async throws {
         try await withCluster(server) { members, direct in
             try await direct.addUser("root", password: "secret")

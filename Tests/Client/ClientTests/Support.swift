@@ -8,16 +8,22 @@ import Testing
 
 enum Server {
     case martlet, etcd35, etcd34, etcd37
+    /// In these cases the client that `withCluster` passes to its body reaches each member through nginx.
+    case martletBehindNginx, etcd37BehindNginx
 
-    /// Those that CI has.
-    static let allCases: [Server] = [.martlet, .etcd35, .etcd34]
+    /// These servers are reached without a proxy. A test of etcd 3.7 is skipped unless `MARTLET_ETCD37` is set.
+    static let direct: [Server] = [.martlet, .etcd35, .etcd34, .etcd37]
+    static let behindNginx: [Server] = [.martletBehindNginx, .etcd37BehindNginx]
+    static let allCases: [Server] = direct + behindNginx
+    /// A test that takes long, or that etcd 3.4 cannot pass, runs against these servers.
+    static let recent: [Server] = [.martlet, .etcd35, .etcd37]
 
     var program: ServerProgram? {
         switch self {
-        case .martlet: Programs.martlet(for: "the client")
+        case .martlet, .martletBehindNginx: Programs.martlet(for: "the client")
         case .etcd35: Programs.etcd35(for: "the client")
         case .etcd34: Programs.etcd34(for: "the client")
-        case .etcd37: Programs.etcd37(for: "the client")
+        case .etcd37, .etcd37BehindNginx: Programs.etcd37(for: "the client")
         }
     }
 }
@@ -44,7 +50,8 @@ func withCluster(
     _ server: Server, size: Int = 1, arguments: [String] = [],
     _ body: (_ members: inout [TestServer], EtcdClient) async throws -> Void
 ) async throws {
-    guard let program = server.program else { return }
+    let isBehindNginx: Bool = Server.behindNginx.contains(server)
+    guard let program = server.program, !isBehindNginx || Nginx.isInstalled() else { return }
     let directory = try PackageFiles.temporaryDirectory("client")
     defer { try? FileManager.default.removeItem(atPath: directory) }
     var options = (0..<size).map { number in
@@ -57,7 +64,9 @@ func withCluster(
     let list = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
     for number in options.indices { options[number].initialCluster = list }
     var members = try options.map { try TestServer(program, $0) }
-    try await withClient(.init(endpoints: members.map(\.endpoint))) { client in
+    let nginx: Nginx? = isBehindNginx ? try Nginx(before: members, in: directory) : nil
+    defer { withExtendedLifetime(nginx) {} }
+    try await withClient(.init(endpoints: nginx?.endpoints ?? members.map(\.endpoint))) { client in
         for (_, each) in client.eachEndpoint { _ = try await each.get("ready") }
         try await body(&members, client)
     }

@@ -7,7 +7,7 @@ import Testing
 @Suite(.needsOwnProcess) struct VolumeTests {
     private static let calls = ProcessInfo.processInfo.environment["MARTLET_SOAK"] == nil ? 1_400 : 100_000
 
-    @Test(arguments: Server.allCases + [.etcd37]) func mixedCallsKeepTheirConnection(server: Server) async throws {
+    @Test(arguments: Server.direct) func mixedCallsKeepTheirConnection(server: Server) async throws {
         try await withCluster(server) { members, _ in
             let relay = try await Relay(to: members[0])
             try await withClient(.init(endpoints: [relay.endpoint])) { client in
@@ -41,7 +41,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [Server.martlet, .etcd35]) func cancelledCallsKeepTheirConnection(server: Server) async throws {
+    @Test(arguments: Server.recent) func cancelledCallsKeepTheirConnection(server: Server) async throws {
         try await withCluster(server) { members, direct in
             try await direct.put("k", ByteString(bytes: Data(count: 40_000)))
             let relay = try await Relay(to: members[0])

@@ -1,6 +1,9 @@
 import Logging
 import MartletClient
+import MartletEtcdProto
+import NIOCore
 import ServiceLifecycle
+import SwiftProtobuf
 import TestSupport
 import Testing
 
@@ -62,6 +65,72 @@ import Testing
             #expect(try await client.tryLock("name") { _ in 2 } == 2)
             #expect(try await client.page(.all, limit: 0).count == 0)
         }
+    }
+
+    /// The opening of a watch would count as a read, too.
+    @Test func aFreeLockReadsNothingAndWatchesOnlyIfItLasts() async throws {
+        try await withCluster(.martlet, arguments: ["--unsafe-no-fsync"]) { members, client in
+            let member: TestServer = members[0]
+            // A busy machine can make any lock last, so the test waits for a series of quick ones.
+            try await eventually {
+                let before: Int = try await calls("Range", at: member)
+                for _ in 0..<5 { try await client.withLock("name") { _ in } }
+                return try await calls("Range", at: member) == before
+            }
+            try await client.withLock("name") { _ in try await eventually { try await watchers(at: member) == 1 } }
+        }
+    }
+
+    @Test(arguments: Server.allCases) func aDeletionAtTheStartCancelsTheHolder(server: Server) async throws {
+        try await withCluster(server, arguments: ["--unsafe-no-fsync"]) { _, client in
+            for compacts in [false, true] {
+                let ended: ClientError.Code? = await code {
+                    try await client.withLock("name", timeToLive: patience) { lock in
+                        try await client.delete(.key(lock.key))
+                        if compacts { try await client.compact(before: client.put("other", "")) }
+                        try await awaitCancellation()
+                    }
+                }
+                #expect(ended == .lost)
+            }
+        }
+    }
+
+    /// The server answers as if an earlier attempt had created the key, and then shows a queue without that key.
+    @Test func aRepeatedEntryReadsTheQueue() async throws {
+        let grant: Etcdserverpb_LeaseGrantResponse = .with { ($0.id, $0.ttl) = (1, 3_600) }
+        let entry: Etcdserverpb_TxnResponse = .with { $0.responses = [.with { $0.responseRange = .init() }] }
+        let answers: [UInt32: [UInt8]] = try [1: grant.serializedBytes(), 3: entry.serializedBytes()]
+        let server = try await ScriptedServer { frame, client in
+            guard frame.endsRequest else { return }
+            let message: [UInt8] = Frame.prefixed(answers[frame.stream] ?? [])
+            client.send([.head(frame.stream), .data(frame.stream, message), .trailers(frame.stream)])
+        }
+        defer { server.close() }
+        try await withClient(withoutKeepalive([server.endpoint])) { client in
+            let ended: ClientError.Code? = await code {
+                try await client.withLock("name") { _ in _ = Issue.record("the body has begun") }
+            }
+            #expect(ended == .lost)
+        }
+    }
+
+    @Test func aStopDuringTheGrantEndsTheHolder() async throws {
+        let server = try await ScriptedServer { frame, client in
+            if frame.endsRequest, frame.stream > 1 { client.send(Frame.success(frame.stream)) }
+        }
+        defer { server.close() }
+        let client: EtcdClient = try EtcdClient(withoutKeepalive([server.endpoint])).withTimeout(patience)
+        let run: Task<Void, Never> = Task { await client.run() }
+        let holder: Task<Void, any Error> = Task { try await client.withLease { _ in try await awaitCancellation() } }
+        try await eventually { server.received(.data).count == 1 }
+        run.cancel()
+        try await eventually { await code { try await client.withTimeout(.zero).withLease { _ in } } == .stopped }
+        let grant: Etcdserverpb_LeaseGrantResponse = .with { ($0.id, $0.ttl) = (1, 3_600) }
+        server.connections[0].send([.head(1), .data(1, Frame.prefixed(try grant.serializedBytes())), .trailers(1)])
+        #expect(await code { try await holder.value } == .stopped)
+        await run.value
+        #expect(server.received(.headers).last?.fields[":path"] == "/etcdserverpb.Lease/LeaseRevoke")
     }
 
     /// Candidates that enter in a given order, and hold until they are cancelled.

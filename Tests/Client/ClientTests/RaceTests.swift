@@ -26,7 +26,44 @@ import Testing
         #expect(error == Self.loss && !hasBegun.value)
     }
 
-    /// A lock's race runs inside that of its lease.
+    @Test func aGuardThatIsAddedDuringTheBodyCancelsIt() async {
+        let error: ClientError? = await failure {
+            try await race.run {
+                race.addGuard { throw Self.loss }
+                try await awaitCancellation()
+            }
+        }
+        #expect(error == Self.loss)
+    }
+
+    @Test func aGuardEndsWithTheBody() async throws {
+        let hasEnded: Locked<Bool> = Locked(false)
+        race.addGuard {
+            try? await awaitCancellation()
+            hasEnded.change { $0 = true }
+            throw Self.loss
+        }
+        try await race.run {}
+        #expect(hasEnded.value)
+    }
+
+    /// A guard that had begun would still hold its closure, because nothing would cancel it.
+    @Test func aGuardDoesNotBeginAfterTheBody() async throws {
+        try await race.run {}
+        weak var captured: Locked<Bool>?
+        do {
+            let object: Locked<Bool> = Locked(false)
+            captured = object
+            race.addGuard {
+                try await Task.sleep(for: patience)
+                object.change { $0 = true }
+                throw Self.loss
+            }
+        }
+        #expect(captured == nil)
+    }
+
+    /// A program may take a lock while it holds another.
     @Test func aBodyDoesNotBeginAfterTheLossOfAnEnclosingRace() async {
         let error: ClientError? = await failure {
             try await race.run {

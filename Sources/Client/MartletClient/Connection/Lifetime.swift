@@ -7,13 +7,13 @@ final class Lifetime: Sendable {
 
     private struct State {
         var phase: Phase = .made
-        var holders: Int = 0
+        /// Each holder of a lease has its race here, through which `stop` cancels its body.
+        var holders: [ObjectIdentifier: Race] = [:]
     }
 
     static let stopped: ClientError = ClientError(.stopped, "the client has stopped")
 
     private let state: Mutex<State> = Mutex(State())
-    private let stopping: Latch = Latch()
     private let released: Latch = Latch()
 
     var isStopped: Bool { state.withLock { $0.phase == .stopped } }
@@ -28,32 +28,27 @@ final class Lifetime: Sendable {
     }
 
     /// Runs `body` as a lease holder: the client does not stop before `body` has returned.
-    func holding<Result>(_ body: () async throws -> Result) async throws -> Result {
+    /// - Parameter race: is lost when the client begins to stop.
+    func holding<Result>(_ race: Race, _ body: () async throws -> Result) async throws -> Result {
         try state.withLock { state in
             guard state.phase == .made || state.phase == .running else { throw Self.stopped }
-            state.holders += 1
+            state.holders[ObjectIdentifier(race)] = race
         }
-        defer { change { $0.holders -= 1 } }
+        defer { change { $0.holders[ObjectIdentifier(race)] = nil } }
         return try await body()
-    }
-
-    /// Waits until the client begins to stop, and then throws, so that the lease holders are cancelled.
-    @Sendable func awaitStopping() async throws -> Never {
-        try await stopping.wait()
-        throw Self.stopped
     }
 
     /// Signals the lease holders to finish, and waits until they have returned.
     func stop() async throws {
         change { $0.phase = .stopping }
-        stopping.open()
+        for race in state.withLock({ $0.holders.values }) { race.lose(Self.stopped) }
         try await released.wait()
     }
 
     private func change(_ body: (inout State) -> Void) {
         let isOver = state.withLock { state in
             body(&state)
-            if state.phase == .stopping, state.holders == 0 { state.phase = .stopped }
+            if state.phase == .stopping, state.holders.isEmpty { state.phase = .stopped }
             return state.phase == .stopped
         }
         if isOver { released.open() }

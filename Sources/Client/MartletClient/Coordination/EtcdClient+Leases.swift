@@ -91,19 +91,24 @@ extension EtcdClient {
         timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Lease) async throws -> Result
     ) async throws -> Result {
-        try await withLease(timeToLive: timeToLive, readable: nil, body)
+        try await withLease(timeToLive: timeToLive, readable: nil, in: Race(), body)
     }
 
     /// Runs `body` while a new lease is kept alive.
     /// - Parameter readable: a key that the user may read, for the linearizable read that precedes each renewal.
+    /// - Parameter race: a new race, which runs `body`. The caller may add guards to it.
     func withLease<Result: Sendable>(
-        timeToLive: Duration, readable: ByteString?, _ body: @escaping @Sendable (Lease) async throws -> Result
+        timeToLive: Duration, readable: ByteString?, in race: Race,
+        _ body: @escaping @Sendable (Lease) async throws -> Result
     ) async throws -> Result {
-        try await connections.lifetime.holding { try await hold(timeToLive: timeToLive, readable: readable, body) }
+        try await connections.lifetime.holding(race) {
+            try await hold(timeToLive: timeToLive, readable: readable, in: race, body)
+        }
     }
 
     private func hold<Result: Sendable>(
-        timeToLive: Duration, readable: ByteString?, _ body: @escaping @Sendable (Lease) async throws -> Result
+        timeToLive: Duration, readable: ByteString?, in race: Race,
+        _ body: @escaping @Sendable (Lease) async throws -> Result
     ) async throws -> Result {
         let clock: any ClientClock = connections.clock
         let asked: ContinuousClock.Instant = clock.now
@@ -112,7 +117,6 @@ extension EtcdClient {
             lease, renewed: asked, readable: readable.map { namespace + $0 }, clock: clock)
         let result: Swift.Result<Result, any Error>
         do {
-            let race = Race()
             connections.renewals.add(
                 Renewals.Holder(
                     leaseLifetime, race: race, timeout: timeout, pinned: pinned.map { ObjectIdentifier($0) }
@@ -126,10 +130,8 @@ extension EtcdClient {
             if clock.now > leaseLifetime.nextRenewal { try await leaseLifetime.awaitFirstRenewal(within: timeout) }
             leaseLifetime.setAlarm(for: race)
             defer { leaseLifetime.endAlarm() }
-            result = .success(
-                try await race.run(
-                    { try await body(lease) }, against: leaseLifetime.expire,
-                    connections.lifetime.awaitStopping))
+            race.addGuard(leaseLifetime.expire)
+            result = .success(try await race.run { try await body(lease) })
         } catch {
             if (error as? ClientError)?.code == .lost { connections.telemetry.lostLeases.increment() }
             result = .failure(error)

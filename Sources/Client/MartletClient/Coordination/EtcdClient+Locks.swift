@@ -34,8 +34,9 @@ extension EtcdClient {
     /// Waits for a lock, runs `body`, and releases the lock. Waiters get the lock in the order in which they arrived.
     ///
     /// `body` is cancelled before the lock can pass to another holder by expiry, as in
-    /// ``withLease(timeToLive:_:)``, and when the holder's key is deleted. `body` runs on the caller's actor. The name
-    /// of a lock must not begin with another lock's name followed by a slash.
+    /// ``withLease(timeToLive:_:)``, and when the holder's key is deleted. The client watches that key from 20 ms after
+    /// its creation, so a shorter `body` does not learn of a deletion. `body` runs on the caller's actor. The name of a
+    /// lock must not begin with another lock's name followed by a slash.
     /// - Throws: ``ClientError/Code/lost`` if the lease or the key is lost, even while waiting; any error of `body`.
     @discardableResult public func withLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
@@ -51,9 +52,10 @@ extension EtcdClient {
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result? {
         let queue = Queue(name)
-        return try await entering(queue, timeToLive: timeToLive) { own -> Result? in
-            guard try await ahead(of: own, in: queue).keys.isEmpty else { return nil }
-            // This task is cancelled if the lock's lease or key is lost, which may have happened during the read above.
+        return try await entering(queue, timeToLive: timeToLive) { own, hasTurn -> Result? in
+            if !hasTurn, try await !ahead(of: own, in: queue).keys.isEmpty { return nil }
+            // This task is cancelled if the lock's lease or key is lost, which may have happened during the calls
+            // above.
             try Task.checkCancellation()
             return try await body(own)
         }

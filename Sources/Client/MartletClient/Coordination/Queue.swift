@@ -5,6 +5,10 @@ internal import SwiftProtobuf
 /// with its lease, and waits until the older keys are gone. Go's packages `concurrency` and `recipes` and the servers'
 /// own services use the same scheme.
 struct Queue: Sendable {
+    /// The time after which a waiter begins to watch its own key. A lock that is released sooner needs no watch. The
+    /// watch begins at the revision of the entry, so it misses no deletion.
+    static let watchDelay: Duration = .milliseconds(20)
+
     /// The prefix of this waiter's own key. The lease ID is appended to form the key.
     let own: ByteString
     /// The prefix of the keys that this waiter must wait for.
@@ -24,8 +28,8 @@ extension EtcdClient {
     func inTurn<Result: Sendable>(
         _ queue: Queue, timeToLive: Duration, _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
-        try await entering(queue, timeToLive: timeToLive) { own in
-            while case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
+        try await entering(queue, timeToLive: timeToLive) { own, hasTurn in
+            while !hasTurn, case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
                 // Watch only the keys directly ahead of this client's key in the lock's queue. While all of those
                 // exist, no other deletion can give this client the lock.
                 if keys.count == 1 {
@@ -43,28 +47,61 @@ extension EtcdClient {
 
     /// Adds this client's key to a lock's queue, and runs `body` without waiting for the keys ahead of it. If the key
     /// is deleted, `body` is cancelled.
+    /// - Parameter body: also gets whether the entry has shown that it is this client's turn. If not, it may still be.
     func entering<Result: Sendable>(
-        _ queue: Queue, timeToLive: Duration, _ body: @escaping @Sendable (Ownership) async throws -> Result
+        _ queue: Queue, timeToLive: Duration,
+        _ body: @escaping @Sendable (Ownership, _ hasTurn: Bool) async throws -> Result
     ) async throws -> Result {
-        try await withLease(timeToLive: timeToLive, readable: queue.own) { lease in
-            let key = queue.own + "\(lease.id)"
-            let entry = Transaction().when(.isMissing(key)).then(.put(key, queue.value, lease: lease.id))
-                .otherwise(.get(.key(key)))
-            let entered = try await retrying { try await commit(entry, as: .idempotent) }
-            let created = entered.entries.first?.first?.createRevision ?? entered.revision
-            return try await Race().run {
-                var own = Ownership(key: key, lease: lease, fencingRevision: created)
-                own.namespace.prefix = namespace
-                return try await body(own)
-            } against: {
-                var revision = entered.revision
-                while true {
-                    try await awaitDeletion(of: key, after: .init(revision: revision))
-                    let now = try await retrying { try await page(.key(key), limit: 1) }
-                    guard now.entries.first?.createRevision == created else { throw Self.lost(key) }
-                    revision = now.revision
-                }
+        let race: Race = Race()
+        return try await withLease(timeToLive: timeToLive, readable: queue.own, in: race) { lease in
+            let key: ByteString = queue.own + "\(lease.id)"
+            let entry: Entry = try await retrying { try await enter(queue, as: key, with: lease.id) }
+            let clock: any ClientClock = connections.clock
+            let timer: ClockTimer = clock.schedule(at: clock.now + Queue.watchDelay) {
+                race.addGuard { try await awaitLoss(of: key, createdAt: entry.created, after: entry.revision) }
             }
+            defer { timer.cancel() }
+            var own: Ownership = Ownership(key: key, lease: lease, fencingRevision: entry.created)
+            own.namespace.prefix = namespace
+            return try await body(own, entry.hasTurn)
+        }
+    }
+
+    /// The outcome of putting a key into a lock's queue.
+    private struct Entry {
+        /// The revision at which the key was created.
+        let created: Int64
+        /// A revision at which the key existed.
+        let revision: Int64
+        /// Whether the transaction has found fewer keys ahead than the queue has permits.
+        let hasTurn: Bool
+    }
+
+    /// Creates `key` unless an earlier attempt has done so. The same transaction counts the keys ahead of a new key, so
+    /// that a free lock needs no further read.
+    private func enter(_ queue: Queue, as key: ByteString, with lease: LeaseID) async throws -> Entry {
+        let steps: [Transaction.Operation] = [.get(.prefix(queue.blockers)), .put(key, queue.value, lease: lease)]
+        var request: Etcdserverpb_TxnRequest = transactionRequest(
+            Transaction().when(.isMissing(key)).then(steps).otherwise(.get(.key(key))))
+        request.success[0].requestRange.countOnly = true
+        let response: Etcdserverpb_TxnResponse = try await call("KV/Txn", request, as: .idempotent)
+        let revision: Int64 = response.header.revision
+        guard case .responseRange(let read) = response.responses.first?.response else {
+            return Entry(created: revision, revision: revision, hasTurn: false)
+        }
+        return response.succeeded
+            ? Entry(created: revision, revision: revision, hasTurn: read.count < queue.permits)
+            : Entry(created: read.kvs.first?.createRevision ?? revision, revision: revision, hasTurn: false)
+    }
+
+    /// Throws once `key` has been deleted, also if that happened between `revision` and this call.
+    private func awaitLoss(of key: ByteString, createdAt created: Int64, after revision: Int64) async throws -> Never {
+        var revision: Int64 = revision
+        while true {
+            try await awaitDeletion(of: key, after: .init(revision: revision))
+            let now = try await retrying { try await page(.key(key), limit: 1) }
+            guard now.entries.first?.createRevision == created else { throw Self.lost(key) }
+            revision = now.revision
         }
     }
 

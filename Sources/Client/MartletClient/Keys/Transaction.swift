@@ -147,10 +147,16 @@ extension EtcdClient {
         let onlyReads: Bool = (transaction.success + transaction.failure).allSatisfy {
             if case .get = $0 { true } else { false }
         }
-        return try await commit(transaction, as: onlyReads ? .retryable : .change)
+        let response: Etcdserverpb_TxnResponse = try await call(
+            "KV/Txn", transactionRequest(transaction), as: onlyReads ? .retryable : .change)
+        return TransactionResult(
+            succeeded: response.succeeded, revision: response.header.revision,
+            entries: response.responses.map { step in
+                (step.responseRange.kvs + step.responseDeleteRange.prevKvs).map { KeyValue($0, in: namespace) }
+            })
     }
 
-    func commit(_ transaction: Transaction, as kind: CallKind) async throws -> TransactionResult {
+    func transactionRequest(_ transaction: Transaction) -> Etcdserverpb_TxnRequest {
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = transaction.conditions.map { condition in
             var compare: Etcdserverpb_Compare = condition.compare
@@ -159,12 +165,7 @@ extension EtcdClient {
         }
         request.success = transaction.success.map { step($0, returnsDeleted: transaction.returnsDeleted) }
         request.failure = transaction.failure.map { step($0, returnsDeleted: transaction.returnsDeleted) }
-        let response: Etcdserverpb_TxnResponse = try await call("KV/Txn", request, as: kind)
-        return TransactionResult(
-            succeeded: response.succeeded, revision: response.header.revision,
-            entries: response.responses.map { step in
-                (step.responseRange.kvs + step.responseDeleteRange.prevKvs).map { KeyValue($0, in: namespace) }
-            })
+        return request
     }
 
     private func step(_ operation: Transaction.Operation, returnsDeleted: Bool) -> Etcdserverpb_RequestOp {

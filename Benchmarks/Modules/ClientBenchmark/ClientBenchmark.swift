@@ -71,10 +71,10 @@ internal import MartletClient
     }
 
     private func follow(_ watch: Responses<[WatchEvent]>) async throws {
-        var seen: Int = 0
+        var left: Int = count
         for try await events in watch {
-            seen += events.count
-            if seen >= count { return }
+            left -= events.count
+            if left <= 0 { return }
         }
     }
 

@@ -104,9 +104,12 @@ public struct EtcdClient: Service {
         try await connections.attempting(kind, within: limit ?? timeout, at: pinned) { attempt in
             try await attempt.stream(method, isTimed: limit != nil, longestWait: wait) { write in
                 try write(request, true)
-            } receive: { (response: Response) in
+            } receive: { (responses: [Response]) in
                 attempt.hasDelivered()
-                try await receive(response)
+                for response in responses {
+                    try Task.checkCancellation()
+                    try await receive(response)
+                }
             }
         }
     }

@@ -169,10 +169,11 @@ final class Attempt: Sendable {
     ///   - isTimed: whether the stream ends at the attempt's deadline.
     ///   - longestWait: the timeout for each response; nil for no limit.
     ///   - isResumable: whether the stream may fail over to another member even after its first response.
+    ///   - receive: gets the responses in order, in batches of those that have arrived together.
     func stream<Response: Message>(
         _ method: String, isTimed: Bool, longestWait: Duration? = nil, isResumable: Bool = false,
         send: @escaping @Sendable (_ write: (any Message, _ isLast: Bool) throws -> Void) async throws -> Void,
-        receive: @escaping @Sendable (Response) async throws -> Void
+        receive: @escaping @Sendable ([Response]) async throws -> Void
     ) async throws {
         let responses: ResponseQueue = ResponseQueue()
         let call: Call = makeCall(method, isTimed: isTimed, receiver: responses)
@@ -188,10 +189,10 @@ final class Attempt: Sendable {
                 return false
             }
             group.addTask { [self] in
-                while let message = try await responses.next(of: call) {
+                while let messages = try await responses.next(of: call) {
                     if !isResumable { endMonitoring() }
                     wait?.since.withLock { $0 = nil }
-                    try await receive(Self.decode(message))
+                    try await receive(messages.map(Self.decode))
                     wait?.since.withLock { $0 = .now }
                 }
                 return true

@@ -4,7 +4,7 @@ internal import Synchronization
 /// Receives the responses of a streaming call, and holds them for one reader, which calls `next(of:)`.
 ///
 /// While the queue is full, the stream's flow-control window is not refilled. So a slow reader costs at most
-/// `maxBytes`, one window and one message, and delays no other call.
+/// `maxBytes`, one window and one batch, and delays no other call.
 final class ResponseQueue: ResponseReceiver {
     private struct State {
         var messages: CircularBuffer<[UInt8]> = CircularBuffer()
@@ -15,6 +15,8 @@ final class ResponseQueue: ResponseReceiver {
     }
 
     private static let maxBytes: Int = 1 << 20
+    /// The size at which a batch of messages for the reader ends.
+    private static let batchBytes: Int = 64 << 10
     /// The memory that a message takes beyond its bytes.
     private static let overhead: Int = 64
 
@@ -43,17 +45,21 @@ final class ResponseQueue: ResponseReceiver {
         }
     }
 
-    /// Returns the next message of `call`, or nil after the last one.
-    func next(of call: Call) async throws -> [UInt8]? {
+    /// Returns the next messages of `call`, at least one, or nil after the last one.
+    func next(of call: Call) async throws -> [[UInt8]]? {
         while true {
             try Task.checkCancellation()
             var hasMadeRoom: Bool = false
-            let result: Result<[UInt8]?, any Error>? = state.withLock { state in
-                guard let message = state.messages.popFirst() else { return state.outcome?.map { nil } }
-                let wasFull: Bool = state.bytes >= Self.maxBytes
-                state.bytes -= message.count + Self.overhead
-                hasMadeRoom = wasFull && state.bytes < Self.maxBytes
-                return .success(message)
+            let result: Result<[[UInt8]]?, any Error>? = state.withLock { state in
+                guard !state.messages.isEmpty else { return state.outcome?.map { nil } }
+                let before: Int = state.bytes
+                var batch: [[UInt8]] = []
+                while before - state.bytes < Self.batchBytes, let message = state.messages.popFirst() {
+                    state.bytes -= message.count + Self.overhead
+                    batch.append(message)
+                }
+                hasMadeRoom = before >= Self.maxBytes && state.bytes < Self.maxBytes
+                return .success(batch)
             }
             if hasMadeRoom { call.notify() }
             if let result { return try result.get() }

@@ -44,14 +44,11 @@ extension EtcdClient {
     /// that it needs are no longer in the history.
     /// - Parameter revision: the first revision to report; nil for all changes after this call has returned.
     public func watch(_ keys: KeyRange, from revision: Int64? = nil) async throws -> Responses<[WatchEvent]> {
-        let updates = try await updates(of: keys, from: revision)
+        let begin: @Sendable () -> WatchReader = try await reader(of: keys, from: revision, withPreviousValues: false)
         return Responses(pulling: {
-            var updates = updates.makeAsyncIterator()
+            var reader: WatchReader = begin()
             return {
-                while let update = try await updates.next() {
-                    if case .changes(let changes) = update { return changes.map(\.event) }
-                }
-                return nil
+                while true { if case .changes(let changes) = try await reader.next() { return changes.map(\.event) } }
             }
         })
     }
@@ -61,10 +58,10 @@ extension EtcdClient {
     public func updates(of keys: KeyRange, from revision: Int64? = nil, withPreviousValues: Bool = false) async throws
         -> Responses<WatchUpdate>
     {
-        let seen = revision == nil ? try await point(keys) : WatchTable.Point()
-        let start = revision.map { max($0, 1) } ?? seen.revision + 1
+        let begin: @Sendable () -> WatchReader = try await reader(
+            of: keys, from: revision, withPreviousValues: withPreviousValues)
         return Responses(pulling: {
-            var reader = WatchReader(subscribe(keys, from: start, seen: seen, withPreviousValues), in: namespace)
+            var reader: WatchReader = begin()
             var hasContact = true
             return {
                 while true {
@@ -81,6 +78,15 @@ extension EtcdClient {
                 }
             }
         })
+    }
+
+    /// Fixes the first revision of a watch, and returns a function that begins one iteration from there.
+    private func reader(of keys: KeyRange, from revision: Int64?, withPreviousValues: Bool) async throws
+        -> @Sendable () -> WatchReader
+    {
+        let seen: WatchTable.Point = revision == nil ? try await point(keys) : WatchTable.Point()
+        let start: Int64 = revision.map { max($0, 1) } ?? seen.revision + 1
+        return { WatchReader(subscribe(keys, from: start, seen: seen, withPreviousValues), in: namespace) }
     }
 
     /// Returns the cluster's ID and current revision, from a linearizable count of `keys`.
@@ -171,15 +177,23 @@ struct WatchReader {
             case .resumed(let revision): return .resumed(after: revision)
             }
         }
-        let revision = rest[rest.startIndex].kv.modRevision
-        let events = rest.prefix { $0.kv.modRevision == revision }
-        rest = rest.dropFirst(events.count)
-        return .changes(
-            events.map { event in
-                let entry = KeyValue(event.kv, in: namespace)
-                return KeyChange(
-                    event.type == .delete ? .delete(entry.key, revision: revision) : .put(entry),
-                    previous: event.hasPrevKv ? KeyValue(event.prevKv, in: namespace) : nil)
-            })
+        return .changes(takeRevision())
+    }
+
+    /// Removes the events of the oldest revision from `rest`, and returns them.
+    private mutating func takeRevision() -> [KeyChange] {
+        var changes: [KeyChange] = []
+        var revision: Int64?
+        for event in rest {
+            let entry: KeyValue = KeyValue(event.kv, in: namespace)
+            guard entry.modRevision == revision ?? entry.modRevision else { break }
+            revision = entry.modRevision
+            changes.append(
+                KeyChange(
+                    event.type == .delete ? .delete(entry.key, revision: entry.modRevision) : .put(entry),
+                    previous: event.hasPrevKv ? KeyValue(event.prevKv, in: namespace) : nil))
+        }
+        rest = rest.dropFirst(changes.count)
+        return changes
     }
 }

@@ -68,6 +68,7 @@ final class SharedWatches: Sendable {
     /// handler takes this lock while it holds its task's lock.
     private func change<Result>(_ body: (inout State) throws -> Result) rethrows -> Result {
         var effects: [() -> Void] = []
+        var woken: [CheckedContinuation<Void, Never>] = []
         let result = try state.withLock { state in
             let result = try body(&state)
             for action in state.table.takeActions() {
@@ -80,12 +81,13 @@ final class SharedWatches: Sendable {
                 case .close(let stream):
                     if let task = state.streams.removeValue(forKey: stream)?.task { effects.append { task.cancel() } }
                 case .wake(let id):
-                    if let reader = state.readers.removeValue(forKey: id) { effects.append { reader.resume() } }
+                    if let reader = state.readers.removeValue(forKey: id) { woken.append(reader) }
                 }
             }
             return result
         }
         for effect in effects { effect() }
+        for reader in woken { reader.resume() }
         return result
     }
 
@@ -127,10 +129,10 @@ final class SharedWatches: Sendable {
                 if case .createRequest = request.requestUnion { attempt.expectResponse(true) }
                 try write(request, false)
             }
-        } receive: { [self] (response: Etcdserverpb_WatchResponse) in
-            if response.created { attempt.expectResponse(false) }
+        } receive: { [self] (responses: [Etcdserverpb_WatchResponse]) in
+            if responses.contains(where: { $0.created }) { attempt.expectResponse(false) }
             let hadContact = try change { state in
-                try state.table.received(response, on: stream)
+                for response in responses { try state.table.received(response, on: stream) }
                 defer { state.hasContact = true }
                 return state.hasContact
             }

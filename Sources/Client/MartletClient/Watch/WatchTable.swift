@@ -72,11 +72,28 @@ package struct WatchTable {
         /// sent by then.
         var creation: (revision: Int64, progressRequests: Int) = (0, 0)
         var hasContact: Bool = true
-        var notices: CircularBuffer<WatchNotice> = CircularBuffer(initialCapacity: 1)
+        /// The notices that wait for the reader, each with the size that it adds to `bytes`.
+        var notices: CircularBuffer<(notice: WatchNotice, bytes: Int)> = CircularBuffer(initialCapacity: 1)
         var bytes: Int = 0
         /// The events of a response whose last fragment has not come.
         var fragments: [Mvccpb_Event] = []
         var failure: ClientError?
+
+        var hasNews: Bool { !notices.isEmpty || failure != nil }
+        /// Whether the watch has been paused for a slow reader, which has now caught up.
+        var canResume: Bool { stream == nil && !hasNews }
+
+        mutating func append(_ notice: WatchNotice) {
+            let size: Int = WatchTable.size(of: notice)
+            notices.append((notice, size))
+            bytes += size
+        }
+
+        mutating func take() -> Result<WatchNotice, ClientError>? {
+            guard let (notice, size) = notices.popFirst() else { return failure.map { .failure($0) } }
+            bytes -= size
+            return .success(notice)
+        }
 
         /// Records that the watch has received all changes up to the revision `reached`.
         mutating func advance(to reached: Int64, before nextStream: StreamID) {
@@ -158,14 +175,13 @@ package struct WatchTable {
 
     /// Returns the watch's next notice or its final error, or nil if the reader has to wait.
     package mutating func take(_ id: WatchID) -> Result<WatchNotice, ClientError>? {
-        guard let notice = watches[id]?.notices.popFirst() else { return watches[id]?.failure.map { .failure($0) } }
-        watches[id]?.bytes -= Self.size(of: notice)
-        if watches[id].map({ $0.notices.isEmpty && $0.stream == nil && $0.failure == nil }) == true { place(id) }
-        return .success(notice)
+        guard let index = watches.index(forKey: id), let taken = watches.values[index].take() else { return nil }
+        if watches.values[index].canResume { place(id) }
+        return taken
     }
 
     package func hasNews(for id: WatchID) -> Bool {
-        watches[id].map { !$0.notices.isEmpty || $0.failure != nil } ?? false
+        watches.index(forKey: id).map { watches.values[$0].hasNews } ?? false
     }
 
     /// Requests progress on every stream. All watches receive the response.
@@ -362,16 +378,13 @@ package struct WatchTable {
     private mutating func deliver(_ response: Etcdserverpb_WatchResponse, to id: WatchID) {
         // The buffer is checked before the response is added, so that one large response does not pause a reader that
         // keeps up.
-        let isFull = watches[id].map { $0.bytes >= Self.maxWaitingBytes } ?? false
+        let isFull: Bool = (watches[id]?.bytes ?? 0) >= Self.maxWaitingBytes
         notify(id, .response(response))
         if isFull { detach(id) }
     }
 
     private mutating func notify(_ id: WatchID, _ notice: WatchNotice) {
-        change(id) { watch in
-            watch.notices.append(notice)
-            watch.bytes += Self.size(of: notice)
-        }
+        change(id) { $0.append(notice) }
         actions.append(.wake(id))
     }
 
@@ -379,7 +392,9 @@ package struct WatchTable {
         let overhead = 256
         guard case .response(let response) = notice else { return overhead }
         return response.events.reduce(overhead) { sum, event in
-            sum + overhead + event.kv.key.count + event.kv.value.count + event.prevKv.value.count
+            let entry: Mvccpb_KeyValue = event.kv
+            return sum + overhead + entry.key.count + entry.value.count
+                + (event.hasPrevKv ? event.prevKv.value.count : 0)
         }
     }
 

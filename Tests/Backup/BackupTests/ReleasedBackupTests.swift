@@ -7,6 +7,7 @@ import Testing
 @Suite(.needsOwnProcess) struct ReleasedBackupTests {
     @Test(arguments: [
         "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0", "5180584", "0.5.0",
+        "3ead727", "0.6.0",
     ])
     func restoresWhole(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
@@ -28,7 +29,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["0.4.0", "0.5.0"]) func restoresItsUsers(release: String) async throws {
+    @Test(arguments: ["0.4.0", "0.5.0", "0.6.0"]) func restoresItsUsers(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
             try await unpack(release, into: directory)
@@ -45,7 +46,7 @@ import Testing
     }
 
     /// The second history has the writer's verdict that it continues the first.
-    @Test(arguments: ["0.5.0"]) func restoresAcrossAGap(release: String) async throws {
+    @Test(arguments: ["0.5.0", "0.6.0"]) func restoresAcrossAGap(release: String) async throws {
         guard let martlet = Programs.martlet(for: "released backups") else { return }
         try await withDirectory { directory in
             try await unpack(release, into: directory)

@@ -13,6 +13,12 @@ import Testing
         try String(contentsOfFile: "\(folder)/\(name)", encoding: .utf8).split(separator: "\n").map(String.init)
     }
 
+    private static func unpack(_ release: String, into directory: String) async throws {
+        let tar = try await Subprocess.run(
+            "/usr/bin/env", ["tar", "xzf", "\(folder)/\(release).tar.gz", "-C", directory])
+        try #require(tar.status == 0)
+    }
+
     /// All values as text: the gateway quotes its numbers.
     private static func rows(_ list: Any?) -> [[String: String]] {
         (list as? [[String: Any]] ?? []).map { $0.mapValues { "\($0)" } }
@@ -20,15 +26,13 @@ import Testing
 
     @Test(arguments: [
         "97ac59d", "51d8a6f", "24c0f6e", "0.1.0", "19e9dfd", "0.2.0", "8653fc1", "0.3.0", "08192d7", "0.4.0",
-        "5180584", "0.5.0",
+        "5180584", "0.5.0", "3ead727", "0.6.0",
     ])
     func dataDirectoryOpensWhole(release: String) async throws {
         let data = try Data(contentsOf: URL(fileURLWithPath: "\(Self.folder)/\(release).json"))
         let expected = try #require(try JSONSerialization.jsonObject(with: data) as? [String: Any])
         try await withDirectory { directory in
-            let tar = try await Subprocess.run(
-                "/usr/bin/env", ["tar", "xzf", "\(Self.folder)/\(release).tar.gz", "-C", directory])
-            try #require(tar.status == 0)
+            try await Self.unpack(release, into: directory)
             try await running([.init(dataDirectory: directory)]) { ready in
                 for (revision, name) in [(0, "kvs"), (100, "at_revision_100")] {
                     let response = try await ready[0].post(
@@ -37,6 +41,21 @@ import Testing
                     let found = try #require(try JSONSerialization.jsonObject(with: Data(body.utf8)) as? [String: Any])
                     #expect(Self.rows(found["kvs"]) == Self.rows(expected[name]) && Self.rows(found["kvs"]).count > 20)
                     #expect(Self.rows([found["header"]]).first?["revision"] == expected["revision"].map { "\($0)" })
+                }
+            }
+        }
+    }
+
+    /// The directory defines a tenant with the prefix `/ci/` and a limit of 100 kB.
+    @Test(arguments: ["0.6.0"]) func tenantKeepsItsLimit(release: String) async throws {
+        try await withDirectory { directory in
+            try await Self.unpack(release, into: directory)
+            try await running([.init(dataDirectory: directory)]) { ready in
+                let value = Data(count: 100_000).base64EncodedString()
+                for (name, isRefused) in [("/ci/large", true), ("/other/large", false)] {
+                    let key = Data(name.utf8).base64EncodedString()
+                    let response = try await ready[0].post("/v3/kv/put", #"{"key":"\#(key)","value":"\#(value)"}"#)
+                    #expect(response.contains("database space exceeded") == isRefused, "\(name): \(response)")
                 }
             }
         }

@@ -91,10 +91,12 @@ import Testing
             var configuration = EmbeddedMember.Configuration(dataDirectory: directory)
             configuration.servesConsole = true
             try await running([configuration]) { ready in
-                for route in routes + [["POST", "/v3/never/released"]] where route[0] != "gRPC" {
+                let controls = [["POST", "/v3/never/released"], ["GET", "/martlet/v1/never"]]
+                for route in routes + controls where route[0] != "gRPC" {
                     let socket = try await HTTPSocket(port: ready[0].port)
                     // A body that is no JSON is refused by each route that exists, and changes nothing.
-                    try await socket.send("\(route[0]) \(route[1]) HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n?")
+                    try await socket.send(
+                        "\(route[0]) \(route[1]) HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n?")
                     let status = try await socket.wait { $0.contains("\r\n") }.split(separator: " ")[1]
                     #expect(
                         ["404", "405", "501"].contains(status) == route[1].contains("never"), "\(route): \(status)")

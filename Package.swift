@@ -468,7 +468,7 @@ var targets: [Target] = [
             "MartletMemberRuntime", "MartletConnections", "MartletTLS", "MartletHTTP2", "MartletClientAPI",
             "MartletEtcdProto", "StoreTestSupport",
             "HTTPTestSupport", "TestSupport", crypto, cryptoExtras, protobuf, nioCore, nioPosix, nioEmbedded, nioHTTP1,
-            logging, "MartletTenancy", "MartletUsage",
+            logging, "MartletUsage",
         ]),
     tests(
         "MartletTests", in: "Commands",

@@ -96,6 +96,13 @@ import Testing
         }
         try await compare(with: etcd.path + "ctl", on: onMartlet ? martlet : etcd, isNew: true)
     }
+
+    @Test func aStatusNamesItsTermOnce() async throws {
+        try await RunningMember.with { member in
+            let status = try await member.ctl("endpoint status -w fields").succeeded()
+            #expect(status.ranges(of: "RaftTerm").count == 1)
+        }
+    }
 }
 
 @Suite(.needsOwnProcess) struct LockCommandTests {

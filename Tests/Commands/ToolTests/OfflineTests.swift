@@ -153,8 +153,6 @@ import Testing
             #expect(try names(in: directory + "/new") == ["lost+found", "member"])
             try await utl("check", directory + "/new").succeeded()
             let server = try await TestServer.start(martlet, .init(dataDirectory: directory + "/new"))
-            let status = try await ctl(server, "endpoint", "status", "-w", "fields")
-            #expect(status.ranges(of: "RaftTerm").count == 1)
             let fields = try await ctl(server, "get", "e", "-w", "fields")
             #expect(fields.contains(#""Revision" : 1008"#) && fields.contains(#""ModRevision" : 8"#))
             let etcdctl = try #require(Programs.etcdctl("3.5", for: "bump"))

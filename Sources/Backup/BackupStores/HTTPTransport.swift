@@ -53,7 +53,9 @@ package final class HTTPTransport: Sendable {
             client = HTTPClient(eventLoopGroupProvider: .singleton, configuration: options)
         }
 
-        deinit { try? client.syncShutdown() }
+        // The last reference can end on any thread, and an event loop must not wait. The client keeps itself alive
+        // until it has closed its connections.
+        deinit { client.shutdown { _ in } }
     }
 
     private let options: HTTPClient.Configuration

@@ -2,6 +2,8 @@ import Foundation
 import MartletBackupStores
 import MartletOperations
 import MartletStreams
+import NIOPosix
+import Synchronization
 import TestSupport
 import Testing
 
@@ -101,6 +103,17 @@ import Testing
             let error: OperationError? = #expect(throws: OperationError.self) { try source.next() }
             #expect(error?.description.hasSuffix("the connection is silent for 3 s") == true)
             #expect(offsets(cloud).count == 3)
+        }
+    }
+
+    /// A task that runs on an event loop can hold the last reference, as the listener for signals in `martletctl` does.
+    @Test func aStoreCanEndOnAnEventLoop() async throws {
+        try await MockCloud.with { cloud in
+            let holder = Mutex<S3Store?>(try store(in: cloud))
+            weak let ended = holder.withLock { $0 }
+            #expect(try holder.withLock { try $0?.list().count } == 1)
+            try await MultiThreadedEventLoopGroup.singleton.next().submit { holder.withLock { $0 = nil } }.get()
+            #expect(ended == nil)
         }
     }
 

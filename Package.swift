@@ -372,7 +372,7 @@ var targets: [Target] = [
     tests(
         "EtcdProtoTests", in: "Protocol",
         ["Base", "MartletEtcdProto", "EtcdProtoTestSupport", "TestSupport", protobuf]),
-    tests("ProtoJSONTests", in: "Protocol", ["Base", "MartletEtcdProto", "MartletProtoJSON", protobuf]),
+    tests("ProtoJSONTests", in: "Protocol", ["Base", "MartletEtcdProto", "MartletProtoJSON", "TestSupport", protobuf]),
     tests("RaftCoreTests", in: "Raft", ["Base", "RaftCore", "RaftTestSupport", "TestSupport", "replicated-counter"]),
     tests(
         "WALTests", in: "Storage",

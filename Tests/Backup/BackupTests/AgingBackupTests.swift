@@ -5,6 +5,7 @@ import MartletBackupRestoring
 import MartletBackupStores
 import MartletStreams
 import Synchronization
+import TestSupport
 import Testing
 
 /// Backups that run for several times `keep`, in the model of `SharedStoreTests`. Their clocks are right and nothing is
@@ -133,7 +134,7 @@ import Testing
     }
 
     @Test func everyMomentRestoresWithItsUsersAndEveryTroubleEnds() throws {
-        let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
+        let first: UInt64 = isSoak ? newSeed(for: "aging backups") : 0
         var total: (restored: Int, partialCopies: Int, thinned: Int, refusals: Int) = (0, 0, 0, 0)
         for seed in first..<first + (isSoak ? 200 : 4) {
             let run: Run = try Run(seed: seed)

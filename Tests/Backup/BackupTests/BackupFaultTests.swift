@@ -67,7 +67,7 @@ import Testing
     @Test(arguments: ["martlet", "etcd 3.5", "etcd 3.7"]) func restoresEqualRanges(source: String) async throws {
         let lookUp = ["martlet": Programs.martlet, "etcd 3.5": Programs.etcd35, "etcd 3.7": Programs.etcd37][source]
         guard let program = lookUp?("backup under faults") else { return }
-        let seed = isSoak ? UInt64.random(in: 0..<1 << 32) : 34
+        let seed = isSoak ? newSeed(for: "backups through faults") : 34
         var random = SeededGenerator(seed: seed)
         try await withDirectory { directory in
             var servers = try await TestServer.cluster(of: 3, program, in: directory)

@@ -1,3 +1,4 @@
+import Base
 import Foundation
 import MartletBackupFormat
 import MartletBackupRecording
@@ -243,7 +244,8 @@ import Testing
                 }
                 let durable = try #require(try await RunningBackup.list(path).last).lastRevision
                 let copy = path + "-copy"
-                for file in try files("", in: path).shuffled() {
+                var random = SeededGenerator(seed: newSeed(for: "the order of a backup's copy"))
+                for file in try files("", in: path).shuffled(using: &random) {
                     let target = URL(fileURLWithPath: copy + file.dropFirst(path.count))
                     guard let bytes = try? contents(file) else { continue }
                     try FileManager.default.createDirectory(

@@ -4,6 +4,7 @@ import MartletBackupRecording
 import MartletBackupRestoring
 import MartletBackupStores
 import Synchronization
+import TestSupport
 import Testing
 
 /// Production's backups beside rehearsals, twins, `prune`, full disks and lost files, in the model of
@@ -123,7 +124,7 @@ import Testing
     }
 
     @Test func aRestoreGivesProductionsKeysAndUsersOrRefuses() throws {
-        let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
+        let first: UInt64 = isSoak ? newSeed(for: "the rules of restores") : 0
         var counts: [String: Int] = [:]
         for seed in first..<first + (isSoak ? 200 : 8) {
             let run = try Run(seed: seed)

@@ -4,6 +4,7 @@ import MartletBackupFormat
 import MartletBackupRecording
 import MartletBackupRestoring
 import Synchronization
+import TestSupport
 import Testing
 
 /// Several writers, and images of them, on one store.
@@ -218,7 +219,7 @@ import Testing
     }
 
     @Test func aRestoreGivesAStateThatExistedOrRefuses() throws {
-        let first: UInt64 = isSoak ? .random(in: 0..<1 << 32) : 0
+        let first: UInt64 = isSoak ? newSeed(for: "faults of a shared store") : 0
         var total: (restored: Int, refused: Int, claims: Int) = (0, 0, 0)
         let known: [UInt64] = [
             2_053_894_877, 2_053_894_893,  // A shorter line ends later than a longer one with the same revisions.
@@ -342,7 +343,7 @@ import Testing
     }
 
     @Test func oneClusterNeedsNoFlagAndItsStorageIsBounded() throws {
-        let first: UInt64 = .random(in: 0..<1 << 32)
+        let first: UInt64 = isSoak ? newSeed(for: "ordinary use of a shared store") : 0
         for seed in try Self.namedSeeds() ?? (isSoak ? Array(first..<first + 60) : [1, 3]) {
             try OrdinaryRun(seed: seed).play(rounds: isSoak ? 60 : 36)
         }

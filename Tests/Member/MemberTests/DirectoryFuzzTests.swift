@@ -41,7 +41,7 @@ import Testing
 
     /// The seeds from 0 on, and then new ones.
     @Test(arguments: sources.indices) func damagedDirectories(source: Int) async throws {
-        let new = UInt64.random(in: 1_000_000..<1_000_000_000)
+        let new = newSeed(for: "damages of \(Self.sources[source])")
         print(
             "directory fuzz: \(Self.sources[source]), MARTLET_FUZZ=\(source):0-\(Self.count - 1) and from \(source):\(new) on"
         )

@@ -3,6 +3,7 @@ import Foundation
 import MartletEtcdProto
 import MartletProtoJSON
 import SwiftProtobuf
+import TestSupport
 import Testing
 
 /// Random messages of all types, against SwiftProtobuf's JSON.
@@ -44,7 +45,7 @@ import Testing
     }
 
     @Test func agreesWithSwiftProtobuf() throws {
-        let seed = UInt64.random(in: .min ... .max)
+        let seed = newSeed(for: "JSON beside SwiftProtobuf")
         var random = RandomMessage(generator: SeededGenerator(seed: seed))
         for type in Self.types {
             let name = catalog.name(of: type)

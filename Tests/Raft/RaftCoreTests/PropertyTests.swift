@@ -46,7 +46,7 @@ import Testing
         let wanted = ProcessInfo.processInfo.environment["RAFT_SOAK_SECONDS"].flatMap(Double.init)
         guard let seconds = wanted else { return Skip.test("raft soak (RAFT_SOAK_SECONDS is not set)") }
         let start = Date()
-        var seed = UInt64(start.timeIntervalSince1970 * 1000)
+        var seed = newSeed(for: "random raft clusters")
         var steps = 0
         var counts = RaftSimulationCounts()
         while Date().timeIntervalSince(start) < seconds {

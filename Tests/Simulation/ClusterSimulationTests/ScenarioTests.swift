@@ -21,8 +21,7 @@ import Testing
 
     private static let names = Scenario.standard.map(\.name)
     /// Drawn once for all scenarios of a test run.
-    private static let newSeed =
-        environment["SIMULATION_SEED"].flatMap(UInt64.init) ?? UInt64.random(in: 1_000...999_999)
+    private static let firstNewSeed = newSeed(for: "the simulator's scenarios")
 
     /// What has to happen in the first runs of a scenario: without it they would pass and show nothing.
     private static let purposes: [String: Set<String>] = [
@@ -64,11 +63,10 @@ import Testing
         #expect(missing.isEmpty)
     }
 
-    @Test(arguments: names) func newSeed(name: String) throws {
-        let seeds = Self.newSeed...(Self.newSeed + (Self.environment["MARTLET_SOAK"] == nil ? 0 : 2))
-        // Written at once: a process that traps says no more. `Tests/Runner/run` repeats the line.
-        let text = "new seeds: \(seeds) for every scenario; SIMULATION_SEED=\(Self.newSeed) repeats them\n"
-        FileHandle.standardError.write(Data((text + "simulation: scenario \(name)\n").utf8))
+    @Test(arguments: names) func newSeeds(name: String) throws {
+        let seeds = Self.firstNewSeed...(Self.firstNewSeed + (Self.environment["MARTLET_SOAK"] == nil ? 0 : 2))
+        // The line is written at once, because a process that traps prints no more.
+        FileHandle.standardError.write(Data("simulation: scenario \(name), seeds \(seeds)\n".utf8))
         for seed in seeds { try expectSuccess(name, seed: seed) }
     }
 

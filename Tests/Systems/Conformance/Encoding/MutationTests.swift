@@ -15,8 +15,7 @@ import Testing
 @Suite(.serialized, .needsOwnProcess) struct MutationTests {
     private static let environment = ProcessInfo.processInfo.environment
     private static let isSoak = environment["MARTLET_SOAK"] != nil
-    /// `MARTLET_SEED=7` repeats what the log of a failure names.
-    private static let seed = environment["MARTLET_SEED"].flatMap { UInt64($0) } ?? .random(in: 0..<1_000_000)
+    private static let seed = newSeed(for: "mutated requests")
     private static let time = Duration.seconds(
         environment["MUTATION_SOAK_SECONDS"].flatMap { Int($0) } ?? (isSoak ? 300 : 20))
     /// Only the long form on a release build judges how soon calls are answered.
@@ -95,7 +94,6 @@ import Testing
 
     @Test func memberOutlivesThem() async throws {
         guard let program = Programs.martlet(for: "mutated requests") else { return }
-        print("mutated requests, seed \(Self.seed)")
         let arguments = ["--auto-compaction-mode", "revision", "--auto-compaction-retention", "1000"]
         try await withServer(program, arguments: arguments) { server in
             let client = try await UnaryClient.connect(to: server)

@@ -12,7 +12,7 @@ import Testing
     /// The usual form takes each field's limits, always the same; the long one adds random requests and sequences.
     private static var amount: [String] {
         guard isSoak else { return ["--phases", "coverage", "--seed", "1"] }
-        return ["--max-examples", "100", "--seed", "\(UInt32.random(in: 0...UInt32.max))"]
+        return ["--max-examples", "100", "--seed", String(newSeed(for: "requests from the schema"))]
     }
 
     @Test(arguments: isSoak ? [false, true] : [false]) func answersAreAsDescribed(withUsers: Bool) async throws {

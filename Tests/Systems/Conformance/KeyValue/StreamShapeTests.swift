@@ -12,7 +12,7 @@ import Testing
 @Suite(.serialized, .needsOwnProcess) struct StreamShapeTests {
     private static let seeds: [UInt64] =
         ProcessInfo.processInfo.environment["MARTLET_SEED"].flatMap { UInt64($0) }.map { [$0] }
-        ?? [1, .random(in: 1_000...999_999)]
+        ?? [1, newSeed(for: "the messages of streams")]
 
     /// The names of the fields that are set in each message of a stream.
     private struct Shape: Equatable {

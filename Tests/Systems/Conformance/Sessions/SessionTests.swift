@@ -12,7 +12,7 @@ import Testing
     /// Fixed ones and a new one.
     private static let seeds: [UInt64] =
         environment["MARTLET_SEED"].flatMap { UInt64($0) }.map { [$0] }
-        ?? Array(1...(isSoak ? 4 : 3)) + [.random(in: 1_000...999_999)]
+        ?? Array(1...(isSoak ? 4 : 3)) + [newSeed(for: "sessions beside etcd")]
 
     @Test(arguments: seeds) func agreesWithEtcd(seed: UInt64) async throws {
         guard let martlet = Programs.martlet(for: "sessions"), let etcd = Programs.etcd35(for: "sessions") else {

@@ -317,11 +317,15 @@ package final class Member {
             || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
             || admission.awaitingBudget.hasReadyParty && isWriteBudgetOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
-        var next = min(ticks.timer, commits.nextCommit(after: context.now) ?? ticks.timer)
-        for due in [messages.due, compaction.due(context), ranges.due, rounds.nextDeadline, integrity.hashes.due] {
-            if let due, due < next { next = due }
+        // An `Array` would cost each iteration an allocation.
+        let times: InlineArray<_, Instant?> = [
+            commits.nextCommit(after: context.now), messages.due, compaction.due(context), ranges.due,
+            rounds.nextDeadline, integrity.hashes.due, admission.awaitingBudget.due,
+        ]
+        var next = ticks.timer
+        for index in times.indices {
+            if let due = times[index], due < next { next = due }
         }
-        if let due = admission.awaitingBudget.due, due < next { next = due }
         return next
     }
 

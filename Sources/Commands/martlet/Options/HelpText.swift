@@ -19,7 +19,8 @@ package enum HelpText {
             Show what each flag does.
 
           martlet --config-file <path>
-            Start with the settings of a YAML or JSON file; all other flags and variables are then ignored.
+            Start with the settings of a YAML or JSON file. Of the other flags and variables only
+            --initial-root-password-file counts, and a protection that would be ignored stops the start.
 
         """
 

@@ -100,7 +100,7 @@ package struct BackupRestore {
         var restore: Restore = restore
         if choosesBump {
             // With several members the bump must be given explicitly. Each member could otherwise choose a different
-            // one, because the backup may record more revisions between their restores.
+            // one, because the clock and the backup move on between their restores.
             guard !hasPeers else { throw refusal("all members must get the same --bump-revision") }
             restore.revisionBump = bump
         }
@@ -135,7 +135,7 @@ package struct BackupRestore {
     }
 
     private static func bump(of revision: Int64, above known: Int64) -> UInt64 {
-        UInt64(max(0, known - revision)) + Restore.usualBump
+        UInt64(RevisionBump.start(above: max(known, revision)) - revision)
     }
 
     /// Returns the keys in a range as they were at the chosen revision or time, in the form of `DatabaseFile.entries`.

@@ -31,8 +31,9 @@ struct Backup: ParsableCommand {
                 newest state of a cluster of one, and names the flags for a larger one. The other flags are those of \
                 `snapshot restore`. Give all members the same files, target, list, token and bump.
 
-                The revision is bumped to a billion above the backup's last, and marked as compacted, so that clients \
-                read their keys anew. For several members it names the --bump-revision to give; 0 turns that off.
+                The revision is bumped beyond the backup's last and beyond that of any earlier restore, and marked as \
+                compacted, so that clients read their keys anew. For several members it names the --bump-revision to \
+                give; 0 turns that off.
 
                   martletutl backup restore backups --time 2026-03-01T14:29:59Z --data-dir restored
 

@@ -1,16 +1,12 @@
-internal import FoundationEssentials
 internal import MartletBackupFormat
 internal import MartletCommandSupport
+internal import MartletOperations
 
 /// Implements the Kubernetes job that runs when the Helm chart's `restore` value is set. The job restores a backup into
 /// the first pod's volume of a new release, and never changes an existing release.
 struct InstallRestore {
     private static let advice: String =
         "To keep the present data, remove `restore` from the values. To restore, install a release with another name"
-    /// The start of 2025. When a restored cluster's revision is derived from the clock, it counts from this time.
-    /// Revisions then fit in 14 digits for 31 years. Lua clients such as APISIX print no more digits than that.
-    private static let epoch: Date = Date(timeIntervalSince1970: 1_735_689_600)
-    private static let revisionsPerSecond: Double = 100_000
 
     private let volume: RestoreVolume
     /// Which backup to restore, and to which point, as given in the Helm release's values.
@@ -25,13 +21,10 @@ struct InstallRestore {
         self.variables = variables
     }
 
-    /// The flags that derive the restored cluster's revision from the clock, if the Helm chart asks for that. With a
-    /// fixed revision bump, two restores of one backup would reuse the same revisions. Clients of the first cluster
-    /// would then miss writes to the second. Only the clock can order the two restores, because deleting a Kubernetes
-    /// namespace deletes every record of the first.
+    /// The flags that derive the restored cluster's revision from the clock, if the Helm chart asks for that.
     private var bumpFlags: [String] {
         guard variables["MARTLET_BUMP_BY_CLOCK"] != nil else { return [] }
-        return ["--bump-target=\(Int64(max(0, Date().timeIntervalSince(Self.epoch)) * Self.revisionsPerSecond))"]
+        return ["--bump-target=\(RevisionBump.clockRevision)"]
     }
 
     /// Restores into the volume if the release is new, and otherwise does nothing or throws.

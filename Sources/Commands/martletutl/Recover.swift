@@ -14,15 +14,13 @@ struct Recover: ParsableCommand {
               martletutl recover /var/lib/martlet
             """)
 
-    private static let usualBump: UInt64 = 1_000_000_000
-
     @Argument(help: "The survivors' data directories.", completion: .directory) var directories: [String] = []
     @Option(help: "A data directory, with the name of the server's flag.", completion: .directory) var dataDir: String?
     @Option(help: "The write-ahead log of a single survivor, if it is kept apart.", completion: .directory)
     var walDir: String?
     @Option(help: "The member's name. (default: the survivor's)") var name: String?
     @Option(help: "The member's peer URLs. (default: the survivor's)") var initialAdvertisePeerUrls: String?
-    @Option(help: "Adds so much to the revision and compacts; 0 for neither. (default: asks; 1000000000 with --yes)")
+    @Option(help: "Adds so much to the revision and compacts; 0 for neither. (default: asks; by the clock with --yes)")
     var bumpRevision: String?
     @Flag(help: "Shows the survivors and the plan, and changes nothing.") var dryRun: Bool = false
     @Flag(help: "Does not ask.") var yes: Bool = false
@@ -56,9 +54,9 @@ struct Recover: ParsableCommand {
         (format == .json ? Terminal.note : Terminal.print)(report.plan)
         if dryRun { return format == .json ? Terminal.print(report.json(nil).text) : () }
 
-        recovery.revisionBump = bump ?? Self.usualBump
+        recovery.revisionBump = bump
         if !yes {
-            if bump == nil, try !ask(RecoveryReport.bumpOffer(Self.usualBump), usually: true) {
+            if bump == nil, try !ask(RecoveryReport.bumpOffer, usually: true) {
                 recovery.revisionBump = 0
             }
             guard try ask("Recover from \(chosen.directory)?", usually: false) else {

@@ -50,12 +50,10 @@ struct RecoveryReport {
         }
     }
 
-    static func bumpOffer(_ bump: UInt64) -> String {
-        """
+    static let bumpOffer: String = """
         Clients that cache keys, such as Kubernetes, may have seen revisions that are lost. A bump makes them read again,
-        and ends the history of the keys. Add \(bump) to the revision?
+        and ends the history of the keys. Bump the revision?
         """
-    }
 
     func nextSteps(after outcome: Recovery.Outcome, of recovery: Recovery) -> String {
         let log: String = walDirectory.map { " --wal-dir \(SafeText.shellWord($0))" } ?? ""

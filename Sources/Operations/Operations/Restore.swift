@@ -14,9 +14,6 @@ internal import RaftCore
 /// Creates the data directory of one initial member of a new cluster from a snapshot. Set the properties, and then call
 /// `run`. The IDs and rows are the same as etcdutl's, so each member may be restored by either tool.
 package struct Restore {
-    /// The usual revision bump. It is more revisions than clients can have seen since a backup was made.
-    package static let usualBump: UInt64 = 1_000_000_000
-
     package var name: String = "default"
     package var dataDirectory: String
     package var walDirectory: String?

@@ -69,18 +69,50 @@ import Testing
             try await utl(["backup", "restore", path, "--revision=3", "--data-dir", data]).succeeded()
             let restored = try await TestServer.start(server.program, .init(dataDirectory: data))
             let page = try await restored.everything()
-            #expect(page.revision == 1_000_000_006 && page.entries.count == 2)
+            #expect(page.revision > 1_000_000_006 && page.entries.count == 2)
             await #expect(throws: ClientError.self, "the old revisions count as compacted") {
                 try await withClient([restored.endpoint]) { try await $0.get("a", at: 3) }
             }
             await restored.crash()
 
             let low = try await restore(path, "--revision=3", "--bump-revision=3")
-            #expect(low.status == 1 && low.errorText.contains("--revision=3 --bump-revision 1000000003\n"))
+            let higher = try #require(low.errorText.firstMatch(of: /--revision=3 --bump-revision (\d+)\n/))
+            #expect(low.status == 1 && 3 + (Int64(higher.1) ?? 0) > page.revision)
             let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381"
             let several = try await restore(path, "--revision=6", members)
-            #expect(several.status == 1 && several.errorText.contains("--bump-revision 1000000000"))
-            try await restore(path, "--revision=6", members, "--bump-revision=1000000000").succeeded()
+            let common = try #require(several.errorText.firstMatch(of: /--bump-revision (\d+)/))
+            #expect(several.status == 1 && 6 + (Int64(common.1) ?? 0) > page.revision)
+            try await restore(path, "--revision=6", members, "--bump-revision=\(common.1)").succeeded()
+        }
+    }
+
+    /// The data know nothing of the cluster that was made from them before, but its clients have seen its revisions.
+    @Test(arguments: ["restore", "recover", "salvage"]) func aSecondAttemptStartsAboveTheFirst(way: String) async throws
+    {
+        try await withMember { server, path in
+            let backup = try RunningBackup(path, of: [server.endpoint])
+            try await backup.claim(try await put("ab", into: server))
+            await stop(backup)
+            await server.crash()
+            func newCluster(in data: String) async throws -> TestServer {
+                switch way {
+                case "restore":
+                    try await utl(["backup", "restore", path, "--data-dir", data]).succeeded()
+                case "recover":
+                    try FileManager.default.copyItem(atPath: server.options.dataDirectory, toPath: data)
+                    try await utl(["recover", data, "--yes"]).succeeded()
+                default:
+                    try await utl(["salvage", server.options.dataDirectory, data + ".db"]).succeeded()
+                    try await utl(["snapshot", "restore", data + ".db", "--data-dir", data]).succeeded()
+                }
+                return try await TestServer.start(server.program, .init(dataDirectory: data))
+            }
+            let first = try await newCluster(in: path + "-first")
+            let seen = try await put("cdefg", into: first)
+            await first.crash()
+            let second = try await newCluster(in: path + "-second")
+            #expect(try await second.everything().revision > seen)
+            await second.crash()
         }
     }
 

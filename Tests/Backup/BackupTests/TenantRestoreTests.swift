@@ -117,7 +117,7 @@ import Testing
             let server = try await TestServer.start(program, options)
             try await asRoot(at: server) { client in
                 let page: Page = try await client.everything()
-                #expect(page.entries == cluster.entries && page.revision == cluster.revision + 1_000_000_000)
+                #expect(page.entries == cluster.entries && page.revision > cluster.revision + 1_000_000_000)
                 #expect(try await client.users() == ["root", "shop", "till", "viewer"])
                 #expect(try await client.roles() == ["root", "shop", "shop-readers"])
                 #expect(try await client.roles(of: "shop") == ["shop"])

@@ -27,7 +27,8 @@ package struct Recovery {
 
     package var name: String
     package var peerURLs: [String]
-    package var revisionBump: UInt64 = 0
+    /// The amount to add to the revision, or nil for the default of `RevisionBump`.
+    package var revisionBump: UInt64?
     private let survivor: Survivor
     private let disk: LinuxDisk = LinuxDisk()
 
@@ -53,7 +54,8 @@ package struct Recovery {
         restore.peerURLs = peerURLs.joined(separator: ",")
         restore.initialCluster = peerURLs.map { "\(name)=\($0)" }.joined(separator: ",")
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
-        restore.revisionBump = revisionBump
+        restore.revisionBump = revisionBump ?? RevisionBump.fallback
+        if revisionBump == nil { restore.bumpTarget = RevisionBump.clockRevision }
         let cluster: RaftCluster = try restore.newCluster()
         let staged: [String] = [restore.dataDirectory, restore.walDirectory].compactMap(\.self)
         let beside: String? = survivor.walDirectory.map { $0 + Self.stagingMark }

@@ -70,7 +70,7 @@ package final class Salvage {
         }
         try withStore { store, _ in report.keys = store.liveKeyCount }
         try withDatabase { database in
-            let revision: Int64 = try database.revision() + Int64(Restore.usualBump)
+            let revision: Int64 = RevisionBump.start(above: try database.revision())
             try database.change { try $0.bumpRevision(to: revision) }
             report.revision = revision
             try write(database, to: writer)

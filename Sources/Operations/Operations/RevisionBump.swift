@@ -1,0 +1,29 @@
+internal import FoundationEssentials
+
+/// The default revision of a cluster that has lost some of its history, as after a restore.
+///
+/// Watchers miss writes if the new cluster uses a revision that they have already seen. That includes the revisions of
+/// a cluster that was restored from the same data before, and of which the data know nothing. Only the clock can order
+/// two such restores, so the new revision is derived from it.
+package enum RevisionBump {
+    /// The bump for data whose revision is ahead of the clock's. It is more revisions than clients can have seen since
+    /// a backup was made.
+    static let fallback: UInt64 = 1_000_000_000
+
+    /// The start of 2025. Counted from there, revisions fit in 14 digits for 31 years. Lua clients such as APISIX print
+    /// no more digits than that.
+    private static let epoch: Date = Date(timeIntervalSince1970: 1_735_689_600)
+    private static let revisionsPerSecond: Double = 100_000
+
+    /// The revision that the clock gives now. It exceeds that of every cluster which has started at an earlier one, and
+    /// has written less than 100,000 times a second since.
+    package static var clockRevision: Int64 { Int64(max(0, Date().timeIntervalSince(epoch)) * revisionsPerSecond) }
+
+    /// Returns the revision at which a new cluster starts.
+    /// - Parameter known: the highest revision that the data know.
+    package static func start(above known: Int64) -> Int64 {
+        let byClock: Int64 = clockRevision
+        // A clock that has not been set gives less than the fallback.
+        return byClock > max(known, Int64(fallback)) ? byClock : known + Int64(fallback)
+    }
+}

@@ -2,6 +2,7 @@ import Foundation
 import MartletBackupStores
 import MartletOperations
 import MartletStreams
+import NIOCore
 import NIOPosix
 import Synchronization
 import TestSupport

@@ -16,6 +16,13 @@ enum WatchMessages {
         return message
     }
 
+    /// Encodes a linearizable `RangeRequest` for the key with this number.
+    static func range(key number: Int) -> [UInt8] {
+        var message: [UInt8] = []
+        Wire.appendBytesField(1, key(number), to: &message)
+        return message
+    }
+
     /// Returns a value of `size` bytes that begins with `number`.
     static func value(_ number: Int, size: Int) -> [UInt8] {
         var value = [UInt8](repeating: UInt8(ascii: "v"), count: size)

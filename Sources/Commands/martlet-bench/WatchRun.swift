@@ -48,6 +48,19 @@ final class WatchRun {
 
     /// Creates all watches. The future completes when the server has confirmed every one.
     func createWatches() -> EventLoopFuture<Void> {
+        // Watches are not linearizable, so a member that lags would send the events of an earlier run. A linearizable
+        // read waits until it has caught up.
+        let read = putting.call(path: "/etcdserverpb.KV/Range", message: WatchMessages.range(key: 0))
+        read.assumeIsolated().whenComplete { result in
+            switch result {
+            case .success: self.requestWatches()
+            case .failure(let error): self.fail("a read has failed: \(error)")
+            }
+        }
+        return created.futureResult
+    }
+
+    private func requestWatches() {
         let run = NIOLoopBound(self, eventLoop: loop)
         var streams: [GRPCClientStream] = []
         for connection in watching {
@@ -58,7 +71,6 @@ final class WatchRun {
         for watch in 0..<options.watches {
             streams[watch % streams.count].send(WatchMessages.create(key: watch % options.keys))
         }
-        return created.futureResult
     }
 
     private func receive(_ event: GRPCClientStream.Event) {

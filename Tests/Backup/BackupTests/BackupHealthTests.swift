@@ -304,7 +304,7 @@ import Testing
             let backup = try RunningBackup(path, of: [server.endpoint], ["--user=root:a"])
             try await backup.claim(101)
             await server.stop()
-            try await utl(["recover", server.options.dataDirectory, "--yes"]).succeeded()
+            try await utl(["recover", server.options.dataDirectory, "--yes", "--bump-revision=1000000000"]).succeeded()
             server = try await TestServer.start(server.program, server.options)
             try await backup.claim(1_000_000_101)
         }

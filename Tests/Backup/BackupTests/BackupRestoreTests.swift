@@ -69,11 +69,11 @@ import Testing
                 #expect(try await restored.ctl("lease list").hasPrefix("found 1 leases"))
             }
             var clusters: [Substring?] = []
-            let bump = "--mark-compacted --bump-revision"
             // The time for unknown leases changes the state only at revision 5.
-            for flags in ["3", "3 --lease-ttl=9s", "4", "3 \(bump)=4", "3 \(bump)=5", "5", "5 --lease-ttl=9s"] {
-                let result = try await shell(
-                    "martletutl backup restore \(path) --data-dir \(path).\(UUID()) --revision \(flags)")
+            let ttl = "--lease-ttl=9s"
+            for (target, bump) in [("3", 9), ("3 \(ttl)", 9), ("4", 9), ("3", 4), ("3", 5), ("5", 9), ("5 \(ttl)", 9)] {
+                let flags = "--revision \(target) --bump-revision=\(bump) --mark-compacted"
+                let result = try await shell("martletutl backup restore \(path) --data-dir \(path).\(UUID()) \(flags)")
                 clusters.append(try result.succeeded().firstMatch(of: /to cluster (\w+)/)?.1)
             }
             let low = try await restore(path, "--revision=3", "--bump-revision=3")

@@ -110,7 +110,11 @@ import Testing
             await stop(backup)
             _ = try await server.ctl("snapshot save \(path)/backup.db")
             for command in commands {
-                let line = command.replacing("2026-03-01T14:29:59Z", with: time)
+                var line = command.replacing("2026-03-01T14:29:59Z", with: time)
+                if line.contains("backup restore"), line.contains("m2=") {
+                    let refusal = try await shell("cd \(path) && rm -rf restored && \(line)")
+                    line += " " + (try #require(refusal.errorText.firstMatch(of: /--bump-revision \d+/)).output)
+                }
                 try await shell("cd \(path) && rm -rf restored && \(line)").succeeded()
             }
         }

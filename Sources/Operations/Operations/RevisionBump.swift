@@ -24,6 +24,8 @@ package enum RevisionBump {
     package static func start(above known: Int64) -> Int64 {
         let byClock: Int64 = clockRevision
         // A clock that has not been set gives less than the fallback.
-        return byClock > max(known, Int64(fallback)) ? byClock : known + Int64(fallback)
+        if byClock > max(known, Int64(fallback)) { return byClock }
+        // The number comes from a file, so the sum must not trap. The restore refuses a revision that is too large.
+        return Int64(clamping: Int128(known) + Int128(fallback))
     }
 }

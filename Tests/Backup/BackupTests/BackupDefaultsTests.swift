@@ -1,6 +1,7 @@
 import Foundation
 import MartletBackupStores
 import MartletClient
+import MartletOperations
 import TestSupport
 import Testing
 
@@ -66,10 +67,11 @@ import Testing
             try await backup.claim(try await put("abcde", into: server))
             await stop(backup)
             let data = path + "-restored"
+            let start = Date()
             try await utl(["backup", "restore", path, "--revision=3", "--data-dir", data]).succeeded()
             let restored = try await TestServer.start(server.program, .init(dataDirectory: data))
             let page = try await restored.everything()
-            #expect(page.revision > 1_000_000_006 && page.entries.count == 2)
+            #expect(isByTheClock(page.revision, since: start) && page.entries.count == 2)
             await #expect(throws: ClientError.self, "the old revisions count as compacted") {
                 try await withClient([restored.endpoint]) { try await $0.get("a", at: 3) }
             }
@@ -84,6 +86,12 @@ import Testing
             #expect(several.status == 1 && 6 + (Int64(common.1) ?? 0) > page.revision)
             try await restore(path, "--revision=6", members, "--bump-revision=\(common.1)").succeeded()
         }
+    }
+
+    @Test func dataThatAreAheadOfTheClockGetABillionMore() {
+        #expect(RevisionBump.start(above: 1 << 60) == 1 << 60 + 1_000_000_000)
+        // A file's name can claim any revision.
+        #expect(RevisionBump.start(above: .max - 1) == .max)
     }
 
     /// The data know nothing of the cluster that was made from them before, but its clients have seen its revisions.

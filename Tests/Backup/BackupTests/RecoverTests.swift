@@ -119,9 +119,10 @@ import Testing
             // A limit on the size of files kills it at its new log.
             let script = "ulimit -c 0; ulimit -f 2000; exec \"$@\""
             #expect(try await Subprocess.run("/bin/sh", ["-c", script, "sh", tool("martletutl")] + recover).signalled)
+            let start = Date()
             let report = try await utl(recover + ["-w", "json"]).succeeded()
             let after = try await TestServer.start(program, options).everything()
-            #expect(after.entries == before.entries && after.revision > 1_000_000_011)
+            #expect(after.entries == before.entries && isByTheClock(after.revision, since: start))
             #expect(report.contains(#""revision":11,"startRevision":\#(after.revision)"#))
             #expect(try files("wal.", in: directory).count == 1 && files("member.", in: directory).count == 1)
         }

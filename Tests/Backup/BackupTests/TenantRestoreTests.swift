@@ -106,6 +106,7 @@ import Testing
         }
         try await withSharedCluster { cluster, _ in
             let options = TestServer.Options(dataDirectory: cluster.backup + ".shop")
+            let start = Date()
             let result = try await restore(cluster, cluster.flags, as: options)
             #expect(
                 try result.succeeded().contains("4 keys under /shop/, 2 leases, and the users root shop till viewer"))
@@ -117,7 +118,7 @@ import Testing
             let server = try await TestServer.start(program, options)
             try await asRoot(at: server) { client in
                 let page: Page = try await client.everything()
-                #expect(page.entries == cluster.entries && page.revision > cluster.revision + 1_000_000_000)
+                #expect(page.entries == cluster.entries && isByTheClock(page.revision, since: start))
                 #expect(try await client.users() == ["root", "shop", "till", "viewer"])
                 #expect(try await client.roles() == ["root", "shop", "shop-readers"])
                 #expect(try await client.roles(of: "shop") == ["shop"])

@@ -50,6 +50,7 @@ import Testing
 }
 
 private final class Emergency {
+    private let start = Date()
     private(set) var servers: [TestServer]
     private let directory: String
     private let security: TestSecurity
@@ -133,7 +134,8 @@ private final class Emergency {
             try await client.compact(before: 7)
         case "Who did it":
             let status = try await run("martletutl snapshot status -w json /var/lib/martlet-restored/member/snap/db")
-            #expect(status.output.contains(/"revision":\d{10,},"totalKey":3,/), "\(status.output)")
+            let found = try #require(status.output.firstMatch(of: /"revision":(\d+),"totalKey":3,/), "\(status.output)")
+            #expect(isByTheClock(try #require(Int64(found.1)), since: start), "\(status.output)")
         case "The store is full":
             let value = ByteString(String(repeating: "x", count: 100_000))
             let error = await #expect(throws: ClientError.self) {

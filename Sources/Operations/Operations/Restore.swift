@@ -216,7 +216,9 @@ package struct Restore {
         let newest: Int64 = try revision(try cursor?.last() == true ? cursor?.key : nil)
         let compacted: Int64 = try revision(
             version.bucket(BackendBucket.meta.nameBytes)?.get(MetaKey.scheduledCompactRevision))
-        if bumpTarget > max(newest, compacted), bumpTarget > revisionBump, bumpTarget <= RowKey.mainLimit / 2 {
+        if RevisionBump.startsAt(bumpTarget, above: max(newest, compacted), ratherThanAdding: revisionBump),
+            bumpTarget <= RowKey.mainLimit / 2
+        {
             return bumpTarget
         }
         // Half of the range of revisions is left for the new cluster's writes.

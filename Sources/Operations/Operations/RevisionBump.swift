@@ -20,12 +20,18 @@ package enum RevisionBump {
     package static var clockRevision: Int64 { Int64(max(0, Date().timeIntervalSince(epoch)) * revisionsPerSecond) }
 
     /// Returns the revision at which a new cluster starts.
-    /// - Parameter known: the highest revision that the data know.
-    package static func start(above known: Int64) -> Int64 {
-        let byClock: Int64 = clockRevision
-        // A clock that has not been set gives less than the fallback.
-        if byClock > max(known, Int64(fallback)) { return byClock }
+    /// - Parameters:
+    ///   - known: the highest revision that the data know.
+    ///   - byClock: the revision that the clock gives.
+    package static func start(above known: Int64, byClock: Int64 = clockRevision) -> Int64 {
+        if startsAt(byClock, above: known, ratherThanAdding: fallback) { return byClock }
         // The number comes from a file, so the sum must not trap. The restore refuses a revision that is too large.
         return Int64(clamping: Int128(known) + Int128(fallback))
+    }
+
+    /// Whether a new cluster starts at the clock's revision. It does not if its data are ahead of the clock, or if the
+    /// clock has not been set, and so gives less than the bump.
+    static func startsAt(_ byClock: Int64, above known: Int64, ratherThanAdding bump: UInt64) -> Bool {
+        byClock > known && byClock > bump
     }
 }

@@ -94,6 +94,15 @@ import Testing
         #expect(RevisionBump.start(above: .max - 1) == .max)
     }
 
+    @Test func aWrongClockDoesNotTakeTheRevisionBack() {
+        let (known, day): (Int64, Int64) = (6_000_000_000_000, 86_400 * 100_000)
+        // These clocks have not been set, so they give nothing or their host's uptime.
+        #expect(RevisionBump.start(above: 5, byClock: 0) == 1_000_000_005)
+        #expect(RevisionBump.start(above: 5, byClock: 60 * 100_000) == 1_000_000_005)
+        #expect(RevisionBump.start(above: known, byClock: known - day) == known + 1_000_000_000)
+        #expect(RevisionBump.start(above: known, byClock: known + day) == known + day)
+    }
+
     /// The data know nothing of the cluster that was made from them before, but its clients have seen its revisions.
     @Test(arguments: ["restore", "recover", "salvage"]) func aSecondAttemptStartsAboveTheFirst(way: String) async throws
     {

@@ -331,10 +331,16 @@ import Testing
                 #expect((try? found.get()) == wanted, "\(context), \(target): \(found)")
             }
             #expect(try world.review(by: hosts[hosts.count - 1])?.conflicts.map(\.name) == [], "\(context)")
+            // A writer can count only the rounds whose files have not expired. After many gaps these make up less than
+            // `--keep`, and a former host's files stay until more has been recorded.
+            let lines = Timeline.all(world.store.list(), at: BackupLocation(world.store))
+            let middles = recorded.suffix(9).map { $0 - Heartbeat.timeout }
+            let stored = middles.count { middle in lines.contains { $0.firstTime < middle && middle < $0.lastContact } }
+            guard Int64(stored) * 2 * Heartbeat.timeout > BackupWorld.keep else { return }
             // Nine rounds exceed `--keep`, and a former host had kept up to twice that. Beside former clusters, only
             // the history that shows the restore may be older.
             let limit = (recorded.dropLast(9).last ?? 0) - 2 * BackupWorld.keep
-            let old = Timeline.all(world.store.list(), at: BackupLocation(world.store)).filter {
+            let old = lines.filter {
                 $0.heartbeats.last?.position.clusterID == world.cluster.id
                     && $0.firstTime < limit
             }
@@ -344,7 +350,9 @@ import Testing
 
     @Test func oneClusterNeedsNoFlagAndItsStorageIsBounded() throws {
         let first: UInt64 = isSoak ? newSeed(for: "ordinary use of a shared store") : 0
-        for seed in try Self.namedSeeds() ?? (isSoak ? Array(first..<first + 60) : [1, 3]) {
+        // With this seed, gaps leave too little of the recorded time in the store.
+        let known: UInt64 = 3_238_096_669
+        for seed in try Self.namedSeeds() ?? (isSoak ? Array(first..<first + 60) + [known] : [1, 3]) {
             try OrdinaryRun(seed: seed).play(rounds: isSoak ? 60 : 36)
         }
     }

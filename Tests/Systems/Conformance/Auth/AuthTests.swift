@@ -23,18 +23,30 @@ import Testing
                 for number in 0..<steps {
                     let opening = AuthStepGenerator.opening
                     let step = number < opening.count ? opening[number] : generator.next()
-                    var answers: [Answer] = []
-                    for (i, client) in clients.enumerated() {
+                    func ask(_ i: Int, _ path: String, _ request: any Message) async throws -> Answer {
                         let token = step.user.map { tokens[i][$0] ?? "unknown.1" }
-                        let answer = try await client.call(step.path, step.request, token: token)
-                        if case .message(let bytes) = answer,
-                            let request = step.request as? Etcdserverpb_AuthenticateRequest,
-                            let user = AuthStep.users.firstIndex(of: request.name)
+                        let answer = try await clients[i].call(path, request, token: token)
+                        if case .message(let bytes) = answer, let login = request as? Etcdserverpb_AuthenticateRequest,
+                            let user = AuthStep.users.firstIndex(of: login.name)
                         {
                             tokens[i][user] = try Etcdserverpb_AuthenticateResponse(serializedBytes: bytes).token
                         }
-                        answers.append(try step.comparable(answer))
+                        return answer
                     }
+                    let ours = try await ask(1, step.path, step.request)
+                    // Only Martlet refuses a grant that would leave a wider permission. etcd does not get that grant,
+                    // so that both keep the same roles.
+                    if let grant = step.request as? Etcdserverpb_AuthRoleGrantPermissionRequest,
+                        case .failure(_, EtcdError.permissionNotNarrowed.message) = ours
+                    {
+                        // `RoleGet` does not list the permissions that root's role has been granted.
+                        if grant.name == "root" { continue }
+                        let role = try await ask(
+                            0, "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = grant.name })
+                        #expect(try Self.isWider(role, than: grant.perm), "seed \(seed), step \(number), \(step.text)")
+                        continue
+                    }
+                    let answers = try [await ask(0, step.path, step.request), ours].map(step.comparable)
                     if case .failure(_, let text) = answers[0] { refusals.insert(text) }
                     guard answers[0] == answers[1] else {
                         Issue.record(
@@ -46,6 +58,14 @@ import Testing
                 #expect(refusals.contains("etcdserver: permission denied") && refusals.count > 5, "\(refusals)")
                 for client in clients { await client.close() }
             }
+        }
+    }
+
+    /// Whether an answer to `RoleGet` has a permission for the same keys that allows something which `wanted` does not.
+    private static func isWider(_ role: Answer, than wanted: Authpb_Permission) throws -> Bool {
+        guard case .message(let bytes) = role, wanted.permType != .readwrite else { return false }
+        return try Etcdserverpb_AuthRoleGetResponse(serializedBytes: bytes).perm.contains {
+            $0.key == wanted.key && $0.rangeEnd == wanted.rangeEnd && $0.permType != wanted.permType
         }
     }
 

@@ -190,7 +190,7 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
             try await shop.put(100)
             await shop.stop([0, i])
         },
-        DirectoryKind("removed", [.v34, .v35], .refused(removal)) { shop in
+        DirectoryKind("removed", [.v35], .refused(removal)) { shop in
             try await shop.start()
             let i = try await shop.join()
             try await shop.start([i])
@@ -200,6 +200,16 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
             shop.members = [shop.members[i]]
             // It has heard of its removal by now, but its database may not have.
             try? await shop.start()
+            await shop.stop()
+        },
+        // The list of members in a database of 3.4 is unreliable, so Martlet finds the removal in the log. It then
+        // ends only when another voter confirms that.
+        DirectoryKind("removed, beside the member that stays", [.v34, .v35], .refused(removal)) { shop in
+            try await shop.start()
+            let i = try await shop.join()
+            try await shop.start([i])
+            try await shop.remove(i)
+            try await shop.waitForEnd(i)
             await shop.stop()
         },
         DirectoryKind("with another URL for peers") { shop in

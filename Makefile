@@ -54,7 +54,7 @@ newfixtures: etcd ## Make them anew
 
 .PHONY: server
 server: deps ## The server alone, .build/release/martlet
-	@[ -x .build/release/martlet ] || echo "The first build takes about 7 minutes on 2 cores; later ones compile only what has changed."
+	@[ -x .build/release/martlet ] || echo "The first build takes up to 20 minutes on 2 cores; later ones compile only what has changed."
 	.ci/build $(SHIPPED) --product martlet
 
 .PHONY: build

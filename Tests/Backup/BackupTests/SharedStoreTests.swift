@@ -272,6 +272,8 @@ import Testing
         private var keyTime: Int64 = 0
         /// The ends of the rounds that a history has recorded whole. Only these count for `--keep`.
         private var recorded: [Int64] = []
+        /// The number of rounds in which the store was checked for histories that should have expired.
+        private(set) var expiryChecks = 0
 
         init(seed: UInt64) throws {
             let world = try BackupWorld()
@@ -334,9 +336,11 @@ import Testing
             // A writer can count only the rounds whose files have not expired. After many gaps these make up less than
             // `--keep`, and a former host's files stay until more has been recorded.
             let lines = Timeline.all(world.store.list(), at: BackupLocation(world.store))
+            // A round lasts at least twice the heartbeat's timeout.
             let middles = recorded.suffix(9).map { $0 - Heartbeat.timeout }
             let stored = middles.count { middle in lines.contains { $0.firstTime < middle && middle < $0.lastContact } }
             guard Int64(stored) * 2 * Heartbeat.timeout > BackupWorld.keep else { return }
+            expiryChecks += 1
             // Nine rounds exceed `--keep`, and a former host had kept up to twice that. Beside former clusters, only
             // the history that shows the restore may be older.
             let limit = (recorded.dropLast(9).last ?? 0) - 2 * BackupWorld.keep
@@ -352,9 +356,13 @@ import Testing
         let first: UInt64 = isSoak ? newSeed(for: "ordinary use of a shared store") : 0
         // With this seed, gaps leave too little of the recorded time in the store.
         let known: UInt64 = 3_238_096_669
+        var expiryChecks = 0
         for seed in try Self.namedSeeds() ?? (isSoak ? Array(first..<first + 60) + [known] : [1, 3]) {
-            try OrdinaryRun(seed: seed).play(rounds: isSoak ? 60 : 36)
+            let run = try OrdinaryRun(seed: seed)
+            try run.play(rounds: isSoak ? 60 : 36)
+            expiryChecks += run.expiryChecks
         }
+        #expect(expiryChecks > 0, "no round has checked the expiry")
     }
 
     /// The control: a reader that takes files for a line because their revisions fit, and histories by their names.

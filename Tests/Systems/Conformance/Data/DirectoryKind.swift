@@ -158,6 +158,17 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
         "permanently removed from the cluster", "data-dir used by this member must be removed",
     ]
 
+    /// Founds a cluster, adds a second member, removes that again, and stops. Returns the removed member's index.
+    private static func removeSecondMember(_ shop: DirectoryWorkshop) async throws -> Int {
+        try await shop.start()
+        let i = try await shop.join()
+        try await shop.start([i])
+        try await shop.remove(i)
+        try await shop.waitForEnd(i)
+        await shop.stop()
+        return i
+    }
+
     private static let clusters = [
         DirectoryKind("joined as a voter, killed before the first entry", [.v34, .v35]) { shop in
             try await shop.start()
@@ -191,12 +202,7 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
             await shop.stop([0, i])
         },
         DirectoryKind("removed", [.v35], .refused(removal)) { shop in
-            try await shop.start()
-            let i = try await shop.join()
-            try await shop.start([i])
-            try await shop.remove(i)
-            try await shop.waitForEnd(i)
-            await shop.stop()
+            let i = try await removeSecondMember(shop)
             shop.members = [shop.members[i]]
             // It has heard of its removal by now, but its database may not have.
             try? await shop.start()
@@ -205,12 +211,7 @@ struct DirectoryKind: Sendable, CustomTestStringConvertible {
         // The list of members in a database of 3.4 is unreliable, so Martlet finds the removal in the log. It then
         // ends only when another voter confirms that.
         DirectoryKind("removed, beside the member that stays", [.v34, .v35], .refused(removal)) { shop in
-            try await shop.start()
-            let i = try await shop.join()
-            try await shop.start([i])
-            try await shop.remove(i)
-            try await shop.waitForEnd(i)
-            await shop.stop()
+            _ = try await removeSecondMember(shop)
         },
         DirectoryKind("with another URL for peers") { shop in
             try await shop.start()

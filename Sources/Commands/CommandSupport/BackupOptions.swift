@@ -94,7 +94,7 @@ package struct BackupTargetOptions: ParsableArguments {
             let value = flag == word ? rest.popFirst() ?? "" : String(word.dropFirst(flag.count + 1))
             if flag == "--user" { words += [flag, String(value.prefix { $0 != ":" })] }
         }
-        return (words.map(SafeText.shellWord) + [target] + rest.map(SafeText.shellWord)).joined(separator: " ")
+        return (words.map(ShellWord.quote) + [target] + rest.map(ShellWord.quote)).joined(separator: " ")
     }
 
     private func target() throws -> BackupRestore.Target {

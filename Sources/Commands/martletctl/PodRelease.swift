@@ -1,3 +1,4 @@
+internal import Base
 internal import FoundationEssentials
 internal import Glibc
 internal import MartletAdministration
@@ -36,11 +37,11 @@ struct PodRelease {
     var objectionToBootstrap: String? {
         let records: [String] = ["MARTLET_RESTORED_RECORD", "MARTLET_SERVED_RECORD"].compactMap { variables[$0] }
         guard !records.isEmpty else { return nil }
-        let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(SafeText.shellWord($0))" } ?? "")
+        let kubectl: String = "kubectl" + (variables["NAMESPACE"].map { " -n \(ShellWord.quote($0))" } ?? "")
         let past: String = variables["MARTLET_RESTORED_RECORD"] == nil ? "a cluster" : "a restored cluster"
         return "this release has run \(past). Return to that one, or restore. To begin without data, run "
-            + "`\(kubectl) delete configmap \(records.map(SafeText.shellWord).joined(separator: " ")) && "
-            + "\(kubectl) delete pod \(SafeText.shellWord(pod.name))`"
+            + "`\(kubectl) delete configmap \(records.map(ShellWord.quote).joined(separator: " ")) && "
+            + "\(kubectl) delete pod \(ShellWord.quote(pod.name))`"
     }
 
     /// Waits until the pod's member has a leader. Then records in a ConfigMap that a cluster has run under this Helm

@@ -56,14 +56,14 @@ struct RecoveryReport {
         """
 
     func nextSteps(after outcome: Recovery.Outcome, of recovery: Recovery) -> String {
-        let log: String = walDirectory.map { " --wal-dir \(SafeText.shellWord($0))" } ?? ""
-        let urls: String = SafeText.shellWord(recovery.peerURLs.joined(separator: ","))
+        let log: String = walDirectory.map { " --wal-dir \(ShellWord.quote($0))" } ?? ""
+        let urls: String = ShellWord.quote(recovery.peerURLs.joined(separator: ","))
         var lines: [String] = [
             "\nRecovered revision \(outcome.revision)" + (outcome.newCluster.revision.map { ", bumped to \($0)" } ?? "")
                 + ": member \(outcome.newCluster.member) of cluster \(outcome.newCluster.cluster).",
             "The old files are in \(outcome.copies.joined(separator: " and ")); remove them when all is well.",
             "\nStart this member with its usual flags, without --force-new-cluster:",
-            "  martlet --name \(SafeText.shellWord(recovery.name)) --data-dir \(SafeText.shellWord(chosen.directory))\(log) "
+            "  martlet --name \(ShellWord.quote(recovery.name)) --data-dir \(ShellWord.quote(chosen.directory))\(log) "
                 + "--initial-advertise-peer-urls \(urls) ...",
         ]
         if let lack { lines.insert(lack, at: 1) }
@@ -73,8 +73,8 @@ struct RecoveryReport {
         lines.append("and the settings that `member add` prints, then promote it:")
         for other in chosen.others {
             lines.append(
-                "  martletctl member add \(SafeText.shellWord(other.name.isEmpty ? other.id : other.name)) --learner "
-                    + "--peer-urls \(SafeText.shellWord(other.peerURLs.joined(separator: ",")))")
+                "  martletctl member add \(ShellWord.quote(other.name.isEmpty ? other.id : other.name)) --learner "
+                    + "--peer-urls \(ShellWord.quote(other.peerURLs.joined(separator: ",")))")
             lines.append("  martletctl member promote ID")
         }
         return lines.joined(separator: "\n")
@@ -106,6 +106,6 @@ struct RecoveryReport {
 
     /// Returns a member's name for printing. A member that was added has no name until it has started.
     private static func label(_ name: String) -> String {
-        name.isEmpty ? "a member without a name" : SafeText.shellWord(name)
+        name.isEmpty ? "a member without a name" : ShellWord.quote(name)
     }
 }

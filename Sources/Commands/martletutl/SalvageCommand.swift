@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Base
 internal import MartletCommandSupport
 internal import MartletOperations
 internal import MartletPlatformLinux
@@ -35,7 +36,7 @@ struct SalvageCommand: ParsableCommand {
         Terminal.print(
             "wrote \(SafeText.line(snapshot)): \(report.keys) keys, with \(report.replayedEntries) entries of the log; "
                 + "its revision has a bump to \(report.revision)")
-        Terminal.print("restore it with: martletutl snapshot restore \(SafeText.shellWord(snapshot)) [FLAGS]")
+        Terminal.print("restore it with: martletutl snapshot restore \(ShellWord.quote(snapshot)) [FLAGS]")
     }
 
     private static func lines(of loss: SalvageReport.Loss) -> [String] {

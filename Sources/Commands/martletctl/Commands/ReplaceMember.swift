@@ -72,7 +72,7 @@ extension MemberCommands {
                 again.append(learner ? "--learner" : "--promote")
                 if let maxLearners { again.append("--max-learners=\(maxLearners)") }
                 throw CommandFailure(
-                    .failed, "\(error)\nTo continue: \(again.map(SafeText.shellWord).joined(separator: " "))")
+                    .failed, "\(error)\nTo continue: \(again.map(ShellWord.quote).joined(separator: " "))")
             }
         }
 
@@ -127,7 +127,7 @@ extension MemberCommands {
                     .text
                     : """
                     Member \(id) is added. Start it with an empty data directory, its other flags, and:
-                      \(flags.map(SafeText.shellWord).joined(separator: " "))\(waiting)
+                      \(flags.map(ShellWord.quote).joined(separator: " "))\(waiting)
                     """)
         }
     }

@@ -1,4 +1,5 @@
 internal import ArgumentParser
+internal import Base
 internal import FoundationEssentials
 internal import MartletClient
 internal import MartletCommandSupport
@@ -117,7 +118,7 @@ struct RoleCommands: ParsableCommand {
         private var revocation: String {
             let flags: [String] = keys.prefix ? ["--prefix"] : keys.fromKey ? ["--from-key"] : []
             let words: [String] = (operands.prefix(1) + operands[2...].prefix(2)).map {
-                SafeText.shellWord(bytes: $0.bytes)
+                ShellWord.quote(bytes: $0.bytes)
             }
             return (["martletctl role revoke-permission"] + flags + ["--"] + words).joined(separator: " ")
         }

@@ -30,6 +30,8 @@ tests:
       - {series: 'etcd_debugging_server_alarms{alarm_type="NOSPACE"}', values: "1+0x5"}
       - {series: 'etcd_debugging_server_alarms{alarm_type="CORRUPT"}', values: "1+0x5"}
       - {series: martlet_backend_damaged, values: "1+0x5"}
+      - {series: 'martlet_cluster_foreign_members{instance="a",member="b",identity="1"}', values: "1+0x5"}
+      - {series: 'martlet_cluster_foreign_members{instance="a",member="c",identity="1"}', values: "1+0x5"}
       - {series: martlet_tls_certificate_expiry_timestamp_seconds, values: "80000+0x5"}
     promql_expr_test:
       - eval_time: 1m
@@ -37,6 +39,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="MartletNoSpaceAlarm",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletCorruptAlarm",severity="critical"}', value: 1}
+          - {labels: '{alertname="MartletClusterSplit",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletDatabaseDamaged",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletCertificateExpires",severity="critical"}', value: 1}
           - {labels: '{alertname="MartletCertificateExpiresSoon",severity="warning"}', value: 1}

@@ -93,6 +93,14 @@ groups:
           description: >-
             Restart {{ $labels.instance }} with --resync-corrupt-member, or remove the member, delete its data and add
             it again. The other members go on.
+      - alert: MartletClusterSplit
+        expr: max without (member, identity) (martlet_cluster_foreign_members) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Members hold the data of different clusters, because some were bootstrapped again without the others.
+          description: >-
+            {{ $labels.instance }} refuses the members of the other cluster. Delete no data directory, and run
+            martletctl doctor to see which members have the original data.
       - alert: MartletDatabaseDamaged
         expr: martlet_backend_damaged == 1
         labels: {severity: critical}

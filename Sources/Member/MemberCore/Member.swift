@@ -53,6 +53,8 @@ package final class Member {
     /// The keys of the ignored definitions of tenants that have been logged.
     var ignoredDefinitions: Set<[UInt8]> = []
     var messages: PeerMessages
+    var identity: IdentityAgreement
+    let loneBootstrap: LoneBootstrap
     var log: LogHealth
     var health: OwnHealth
     private var firstElection = FirstElection()
@@ -72,6 +74,8 @@ package final class Member {
         compaction = Compaction(configuration, now: now)
         commits = BackendCommits(configuration, now: now)
         messages = PeerMessages(configuration)
+        identity = IdentityAgreement(restored)
+        loneBootstrap = LoneBootstrap(restored, configuration)
         log = LogHealth(file: restored.logFile, now: now)
         health = OwnHealth(configuration)
         ticks = TickSchedule(
@@ -113,6 +117,7 @@ package final class Member {
             rounds.begin(context)
             // Run raft: send messages, hand out WAL work and apply committed entries.
             runRaft(&output)
+            output.identity = identity.update(hasTicked: hasTicked, context)
             leases.followLeadership(context)
             if let work = rounds.takeWrite(context) { output.log.append(work) }
             context.startup.applied(
@@ -170,6 +175,7 @@ package final class Member {
         case .rowsFetched:
             ranges.rowsFetched()
             reserve?.rowsFetched()
+        case .identityStored(let record, let error): identity.stored(record, error: error, context)
         case .statistics(let reply): output.statistics.append((reply, statistics()))
         case .leave: transfers.prepareStop(context)
         case .failed(let error):
@@ -205,9 +211,8 @@ package final class Member {
         guard context.node.applied == context.node.committed else { return }
         let voters = context.node.configuration.voters.ids
         // Without pre-vote, a campaign would depose a leader that this member has not heard from yet.
-        guard voters == [context.localID] || (context.configuration.preVote && context.quarantine == nil) else {
-            return
-        }
+        let mayAskOthers = context.configuration.preVote && context.quarantine == nil && identity.mayCampaign
+        guard voters == [context.localID] || mayAskOthers else { return }
         let isDue = firstElection.isDue(
             context.localID, among: voters, at: context.now, tick: context.configuration.heartbeatInterval
         ) { context.peers.activity(of: $0) != nil }
@@ -450,6 +455,7 @@ package final class Member {
 extension Member {
     package var localID: MemberID { context.localID }
     package var clusterID: ClusterID { context.clusterID }
+    package var clusterIdentity: ClusterIdentity? { identity.identity }
     package var applier: Applier { context.applier }
     package var isLeader: Bool { context.node.isLeader }
     package var hasLeader: Bool { context.hasLeader }

@@ -22,6 +22,8 @@ public struct MemberError: Error, Sendable, Equatable, CustomStringConvertible {
 
     public var kind: Kind
     public var description: String
+    /// The path of an empty file that has to be created before the process ends, so that the next start is refused too.
+    package var marker: String?
 
     public init(_ kind: Kind, _ description: String) {
         self.kind = kind

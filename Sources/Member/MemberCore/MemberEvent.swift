@@ -1,6 +1,6 @@
 internal import Base
 package import MartletBackend
-internal import Platform
+package import Platform
 internal import RaftCore
 
 /// An input to a member. Every input except the passing of time is an event. The production loop and the simulator
@@ -30,6 +30,8 @@ package enum MemberEvent: Sendable {
     case replaced(ReplacedDatabase)
     /// The rows that the last ``RowFetch`` asked for have been loaded from disk into memory.
     case rowsFetched
+    /// The backend thread has made the member's record of the cluster's identity durable, or has failed to.
+    case identityStored(IdentityRecord, DiskError?)
     /// The process is shutting down, so the member should transfer its leadership.
     case leave
     case statistics(@Sendable (MemberStatistics) -> Void)

@@ -70,6 +70,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case compactWithoutPace
     /// The member checks a tenant's limit against its applied size alone, without the writes that it has in flight.
     case ignoreGrowthInFlight
+    /// The leader of a cluster without an identity chooses one without the agreement of the other members.
+    case chooseIdentityAlone
 
     /// The matching fault for the `Applier`, which applies committed entries, or nil if this fault does not concern it.
     package var inApplier: ApplyFault? {

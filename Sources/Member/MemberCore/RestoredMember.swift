@@ -18,6 +18,10 @@ package struct RestoredMember {
     package var logFile: String
     /// Whether an earlier run has found damage in the backend file, which has not been replaced since.
     package var wasDamaged: Bool = false
+    /// What the member has stored about the identity of its cluster.
+    package var identity: IdentityRecord
+    /// The random part of the identity that the member proposes if its cluster has none.
+    package var identityRandom: UInt64 = 0
 
     package init(
         localID: MemberID, clusterID: ClusterID, node: RawNode<MemoryStorage>, applier: Applier, confState: ConfState,
@@ -32,5 +36,6 @@ package struct RestoredMember {
         self.snapshotIndex = snapshotIndex
         self.assumedVersion = assumedVersion
         self.logFile = logFile
+        identity = IdentityRecord(cluster: clusterID, member: localID)
     }
 }

@@ -29,6 +29,7 @@ package struct BackendWriter {
         case remove(String)
         /// Creates an empty marker file at this path.
         case mark(String)
+        case storeIdentity(IdentityRecord)
         case prepareSegment
     }
 
@@ -166,6 +167,13 @@ package struct BackendWriter {
         case .remove(let path): installer.remove(path)
         // Failing to create the marker file is harmless: the next start tries again if the file is still needed.
         case .mark(let path): try? installer.disk.createMarker(path)
+        case .storeIdentity(let record):
+            // The member repeats a failed write itself, so that a full disk does not hold up the jobs behind this one.
+            var failure: DiskError?
+            do throws(DiskError) { try IdentityFile(installer.configuration, on: installer.disk).write(record) } catch {
+                failure = error
+            }
+            report(.identityStored(record, failure))
         // If preallocating the next WAL segment fails, the WAL creates the segment itself when it needs one.
         case .prepareSegment: if !pipeline.isOverdue { try? pipeline.prepare() }
         }

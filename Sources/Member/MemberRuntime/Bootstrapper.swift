@@ -60,6 +60,7 @@ package struct Bootstrapper {
     /// - Throws: why the member cannot start. The directory then has no irreversible changes, and no changes at all if
     ///   a newer version wrote it.
     package mutating func open() throws(MemberError) -> (RestoredMember, OpenFiles) {
+        try refuseDisplacedMember()
         try undoUnfinishedReplacement()
         let existing = try openExistingBackend()
         if existing == nil { try refuseUnfinishedRestore() }
@@ -74,6 +75,7 @@ package struct Bootstrapper {
         // the current database is the member's own, and not an empty one that etcd created when it found none.
         if hasLog { database.removeReplaced() }
         member.wasDamaged = (try? disk.exists(configuration.damageMarkerPath)) == true
+        restoreIdentity(of: &member)
         if let bytes = files.log.directSectorBytes {
             lines.append(LogLine(.info, "writing the WAL with direct I/O", ["sector-bytes": "\(bytes)"]))
         }
@@ -184,6 +186,7 @@ package struct Bootstrapper {
                 "\(configuration.backendPath) holds the state up to entry \(applier.backend.consistentIndex), but there "
                     + "is no log in \(walDirectory); restore the log, or start from a snapshot")
         }
+        try forgetIdentity()
         let log: WriteAheadLog
         do {
             log = try WriteAheadLog.create(

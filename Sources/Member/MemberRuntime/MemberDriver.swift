@@ -14,6 +14,7 @@ internal import Synchronization
 final class MemberDriver {
     private let core: Member
     private let clock: any Clock
+    private let disk: any Disk
     private let logger: Logger
     let logThread: FlatCombiner<WALWriter, WALWork>
     private let backendThread: WorkerThread<BackendWriter.Work>
@@ -47,6 +48,7 @@ final class MemberDriver {
     ) throws(DiskError) {
         self.core = core
         clock = platform.clock
+        disk = platform.disk
         self.logger = logger
         self.onReady = onReady
         self.onFailure = onFailure
@@ -174,6 +176,7 @@ final class MemberDriver {
         if let fetched = output.replace { backendThread.post(.replace(fetched)) }
         for path in output.unwantedFiles { backendThread.post(.remove(path)) }
         for path in output.markers { backendThread.post(.mark(path)) }
+        if let record = output.identity { backendThread.post(.storeIdentity(record)) }
         if output.scrubs { backendThread.post(.scrub) }
         if let fetch = output.fetch { fetchThread.post(fetch) }
         for (sink, response) in output.responses { sinks[sink].deliver(response) }
@@ -186,7 +189,15 @@ final class MemberDriver {
         }
         if let failure = output.failure {
             hasFailed = true
+            if let marker = failure.marker { create(marker) }
             onFailure(failure)
+        }
+    }
+
+    /// Creates a marker file on this thread, because the process ends after a failure without waiting for the others.
+    private func create(_ marker: String) {
+        do throws(DiskError) { try disk.createMarker(marker) } catch {
+            logger.error("failed to record why the member must not start again", metadata: ["error": "\(error)"])
         }
     }
 

@@ -89,14 +89,14 @@ package struct ClusterDirectory: Sendable {
     /// Asks all `members` at once for the hash of their keys at `revision`, and returns the responses ordered by member
     /// ID.
     package func hashes(
-        of members: [ClusterMember], atRevision revision: Int64, in cluster: ClusterID
+        of members: [ClusterMember], atRevision revision: Int64, as local: PeerIdentity
     ) async -> [PeerHash] {
         let promise = connector.eventLoop.makePromise(of: [PeerHash].self)
         connector.eventLoop.execute { [connector, timeout] in
             let round = HashRound(count: members.count) { promise.succeed($0) }
             for member in members {
                 PeerHash.request(
-                    from: member.id, urls: member.peerURLs, revision: revision, clusterID: cluster, through: connector,
+                    from: member.id, urls: member.peerURLs, revision: revision, as: local, through: connector,
                     timeout: timeout
                 ) { round.add($0) }
             }

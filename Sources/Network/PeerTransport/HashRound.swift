@@ -32,24 +32,24 @@ extension PeerHash {
     /// Requests a member's hash, trying its URLs one after the other. `finish` is called once, on the event loop.
     /// Format: docs/formats/peer.md.
     static func request(
-        from member: MemberID, urls: [String], revision: Int64, clusterID: ClusterID, through connector: PeerConnector,
+        from member: MemberID, urls: [String], revision: Int64, as local: PeerIdentity,
+        through connector: PeerConnector,
         timeout: TimeAmount, finish: @escaping (PeerHash) -> Void
     ) {
         request(
-            from: member, urls: urls[...], revision: revision, clusterID: clusterID, through: connector,
+            from: member, urls: urls[...], revision: revision, as: local, through: connector,
             timeout: timeout, reason: "no peer URL", finish: finish)
     }
 
     /// - Parameter reason: the failure to report when no URL is left.
     private static func request(
-        from member: MemberID, urls: ArraySlice<String>, revision: Int64, clusterID: ClusterID,
+        from member: MemberID, urls: ArraySlice<String>, revision: Int64, as local: PeerIdentity,
         through connector: PeerConnector, timeout: TimeAmount, reason: String, finish: @escaping (PeerHash) -> Void
     ) {
         guard let url = urls.first else { return finish(PeerHash(member: member, answer: .none(reason))) }
         let body = JSON.object([.init("revision", .number(String(revision)))]).text
-        let headers = HTTPHeaders([
-            ("Content-Type", "application/json"), (PeerHeader.clusterID, clusterID.description),
-        ])
+        var headers = local.clusterHeaders
+        headers.add(name: "Content-Type", value: "application/json")
         SinglePeerRequest.send(
             .GET, "/members/hashkv", to: url, headers: headers, body: Array(body.utf8), through: connector,
             timeout: timeout
@@ -57,7 +57,7 @@ extension PeerHash {
             let answer = Answer(result)
             if case .none(let reason) = answer {
                 return request(
-                    from: member, urls: urls.dropFirst(), revision: revision, clusterID: clusterID, through: connector,
+                    from: member, urls: urls.dropFirst(), revision: revision, as: local, through: connector,
                     timeout: timeout, reason: reason, finish: finish)
             }
             var state: State?
@@ -141,7 +141,7 @@ extension TransportCore {
         }
         for peer in peers {
             PeerHash.request(
-                from: peer.id, urls: peer.urls.urls, revision: revision, clusterID: identity.clusterID,
+                from: peer.id, urls: peer.urls.urls, revision: revision, as: identity,
                 through: connector, timeout: timeout
             ) { round.add($0) }
         }
@@ -150,8 +150,7 @@ extension TransportCore {
     private func reportDivergence(_ member: MemberID, timeout: TimeAmount) {
         let url = peer(member)?.urls.current ?? ""
         SinglePeerRequest.send(
-            .POST, "/martlet/divergence", to: url,
-            headers: HTTPHeaders([(PeerHeader.clusterID, identity.clusterID.description)]), through: connector,
+            .POST, "/martlet/divergence", to: url, headers: identity.clusterHeaders, through: connector,
             timeout: timeout
         ) { [weak self] result in
             var finding: SelfCheckResult?

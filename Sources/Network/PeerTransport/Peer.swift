@@ -87,7 +87,7 @@ final class Peer {
 
     func stop() {
         for reader in readers { reader.stop() }
-        for stream in [appendStream, messageStream] { stream?.close() }
+        closeOutgoingStreams()
         pipeline.stop()
         standbyConnections.close()
         connections.close()
@@ -110,12 +110,17 @@ final class Peer {
         }
         tunnel.retryAll()
         succeeded()
+        core.identities.announce(to: id)
         core.logger.info(
             "established TCP streaming connection with remote peer",
             metadata: [
                 "stream-writer-type": "\(stream.kind.rawValue)", "local-member-id": "\(core.identity.localID)",
                 "remote-peer-id": "\(id)",
             ])
+    }
+
+    func closeOutgoingStreams() {
+        for stream in [appendStream, messageStream] { stream?.close() }
     }
 
     /// Closes a stream that is being replaced.

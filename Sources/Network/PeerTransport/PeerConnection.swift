@@ -200,16 +200,24 @@ enum PeerFailure: Error, CustomStringConvertible {
 }
 
 extension PeerIdentity {
+    /// The headers that name this member's cluster, by its ID and its identity.
+    var clusterHeaders: HTTPHeaders {
+        var headers = HTTPHeaders([(PeerHeader.clusterID, clusterID.description)])
+        if let header { headers.add(name: PeerHeader.identity, value: header.text) }
+        return headers
+    }
+
     /// The headers that introduce this member to a peer.
     var headers: HTTPHeaders {
-        HTTPHeaders([
+        var headers = clusterHeaders
+        headers.add(contentsOf: [
             ("User-Agent", "martlet"),
-            (PeerHeader.clusterID, clusterID.description),
             (PeerHeader.oldestVersion, oldestVersion.description),
             (PeerHeader.peerURLs, peerURLs.joined(separator: ",")),
             (PeerHeader.from, localID.description),
             (PeerHeader.version, version.description),
         ])
+        return headers
     }
 
     func headers(host: String) -> HTTPHeaders {

@@ -80,6 +80,7 @@ final class PeerEndpoints {
             if head.headers.first(name: PeerHeader.checksums) == ChecksumHeader.request {
                 response.headers.append((PeerHeader.checksums, core.checksumHeader.text))
             }
+            if let header = core.identity.header { response.headers.append((PeerHeader.identity, header.text)) }
             respond(response)
             if let id = PeerIntroduction({ head.headers.first(name: $0) }).from { core.probeRequested(by: id) }
         case .version: version(respond)

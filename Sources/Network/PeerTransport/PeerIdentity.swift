@@ -10,6 +10,8 @@ package struct PeerIdentity: Sendable, Equatable {
     package var version: SemanticVersion
     /// The oldest peer version that this member accepts.
     package var oldestVersion: SemanticVersion
+    /// What this member says about the identity of its cluster, or nil if it has said nothing yet.
+    package var header: IdentityHeader?
 
     package init(
         localID: MemberID, clusterID: ClusterID, peerURLs: [String], version: SemanticVersion,
@@ -59,6 +61,8 @@ enum PeerHeader {
     /// Martlet's own header by which each end of a raft stream announces that the stream may carry forwarded client
     /// calls (``CallFrame``s).
     static let calls: String = "X-Martlet-Calls"
+    /// Martlet's own header for the identity of the sender's cluster; see ``IdentityHeader``.
+    static let identity: String = "X-Martlet-Identity"
 }
 
 /// The reason why a peer's request is refused. Each case has the HTTP status and text that etcd would send.
@@ -67,6 +71,9 @@ enum PeerRefusal: Error, Equatable {
     case notFound
     case incompatibleVersion
     case clusterIDMismatch
+    /// The sender has this cluster's ID but another identity. The text differs from that of `clusterIDMismatch`, on
+    /// which the entrypoint scripts of some containers delete the member's data.
+    case identityMismatch
     case invalidPath
     case invalidFrom
     case removedMember
@@ -81,7 +88,7 @@ enum PeerRefusal: Error, Equatable {
         switch self {
         case .methodNotAllowed: 405
         case .notFound, .invalidPath, .invalidFrom, .senderNotFound: 404
-        case .incompatibleVersion, .clusterIDMismatch, .toFieldMismatch: 412
+        case .incompatibleVersion, .clusterIDMismatch, .identityMismatch, .toFieldMismatch: 412
         case .removedMember: 410
         case .badRequest: 400
         case .tooLarge: 413
@@ -96,6 +103,7 @@ enum PeerRefusal: Error, Equatable {
         case .notFound: "404 page not found"
         case .incompatibleVersion: "incompatible version"
         case .clusterIDMismatch: "cluster ID mismatch"
+        case .identityMismatch: "another cluster identity"
         case .invalidPath: "invalid path"
         case .invalidFrom: "invalid from"
         case .removedMember: "removed member"

@@ -89,6 +89,7 @@ final class PeerProbes {
         guard let peer = core.peer(id) else { return }
         switch result {
         case .success(let response) where response.status == 200:
+            if let header = IdentityHeader(in: response.headers) { core.identities.note(header) }
             reportChecksums(in: response, of: id)
             reportImplementation(in: response, of: id)
             peer.metrics.roundTrips.observe(response.roundTrip.inSeconds)

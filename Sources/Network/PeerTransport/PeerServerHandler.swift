@@ -111,11 +111,19 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         if head.headers.contains(name: "Origin") || route.isGuarded && head.headers.contains(name: "Accept-Language") {
             throw .forbidden("this port serves members, not web pages")
         }
+        let identity = IdentityHeader(in: head.headers)
+        if let identity { core.identities.note(identity) }
+        let isForeign = identity.map(core.identities.isForeign) ?? false
         guard route.isGuarded else {
+            // A probe is answered all the same, because the response tells its sender about the mismatch.
+            if isForeign, route != .probing { throw .identityMismatch }
             state = .request(route, head, [])
             return
         }
         let introduction = PeerIntroduction { head.headers.first(name: $0) }
+        core.identities.checkCaller(introduction, identity, host: head.headers.first(name: "Host"))
+        // This refusal precedes that of a removed member, which would make the caller give up its data.
+        if isForeign { throw .identityMismatch }
         do throws(PeerRefusal) { try introduction.check(for: core.identity) } catch {
             core.logger.warning(
                 "rejected request from remote peer",
@@ -125,6 +133,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
                 ])
             throw error
         }
+        if identity == nil, let from = introduction.from { core.identities.forget(from) }
         switch route {
         case .stream(let kind, let from):
             try attach(kind, from, introduction, takesCalls: head.headers.first(name: PeerHeader.calls) == "1", context)
@@ -151,9 +160,9 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
             peer.expectsAnotherMember(introduction.to ?? "")
             throw .toFieldMismatch
         }
-        let headers = HTTPHeaders([
-            (PeerHeader.version, core.identity.version.description),
-            (PeerHeader.clusterID, core.identity.clusterID.description), ("Transfer-Encoding", "chunked"),
+        var headers = core.identity.clusterHeaders
+        headers.add(contentsOf: [
+            (PeerHeader.version, core.identity.version.description), ("Transfer-Encoding", "chunked"),
             (PeerHeader.calls, "1"),
         ])
         let head = HTTPResponseHead(version: .http1_1, status: .ok, headers: headers)

@@ -104,6 +104,8 @@ final class StreamReader {
         if head.status == .gone { core.removed(reportedBy: record.value.id) }
         guard head.status == .ok, mismatch(of: head) == nil else { return false }
         dial.accepted(attempt)
+        core.identities.connected(record.value.id, sending: IdentityHeader(in: head.headers))
+        core.identities.announce(to: record.value.id)
         core.logger.info("established TCP streaming connection with remote peer", metadata: fields())
         peer?.succeeded()
         if kind == .message { peer?.connections.keepOne() }

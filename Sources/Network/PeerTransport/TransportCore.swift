@@ -15,7 +15,7 @@ internal import RaftCore
 /// lives on one event loop, so that a batch of outgoing messages costs one thread hop, whatever the number of peers.
 final class TransportCore {
     let eventLoop: any EventLoop
-    let identity: PeerIdentity
+    var identity: PeerIdentity
     let connector: PeerConnector
     let logger: Logger
     let clock: any Clock
@@ -45,6 +45,7 @@ final class TransportCore {
     private(set) var probes: PeerProbes?
     let idleConnections: IdleConnections
     private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
+    private(set) lazy var identities: IdentityExchange = IdentityExchange(self)
     private var receivedDatabases = 0
     /// The memory budget for raft messages that are still arriving in POST requests. A `MsgSnap` counts without its
     /// database.
@@ -143,6 +144,7 @@ final class TransportCore {
 
     func perform(_ work: PeerWork) {
         guard !isStopped else { return }
+        if let status = work.identity { identities.update(status) }
         for change in work.changes where !change.isRemoval { apply(change) }
         for message in work.messages { route(message) }
         for peer in peers where peer.hasQueued { peer.flush() }
@@ -181,6 +183,7 @@ final class TransportCore {
             peer.start()
         case .remove(let id):
             removedMembers.insert(id)
+            identities.forget(id)
             guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
             peers.remove(at: index).stop()
         }

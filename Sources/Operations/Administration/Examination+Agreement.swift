@@ -108,7 +108,7 @@ extension Examination {
         return clients.map { _ in nil }
     }
 
-    var agreement: [Finding] { separation.map { [$0] } ?? divergence + accessDivergence }
+    var agreement: [Finding] { (separation ?? identityMismatch).map { [$0] } ?? divergence + accessDivergence }
 
     private var separation: Finding? {
         // Proxies are left out: a proxy lists itself as the member, without IDs.

@@ -32,6 +32,20 @@ package struct MetricSamples: Sendable {
         return found
     }
 
+    /// Returns the value of the label `second` by that of the label `first`, for a metric with these two labels only.
+    /// Neither value may contain a quote.
+    func label(_ second: String, by first: String, of name: String) -> [String: String] {
+        var found: [String: String] = [:]
+        for sample in values.keys where sample.hasPrefix(name + "{") {
+            let parts = sample.split(separator: "\"")
+            func value(of label: String) -> String? {
+                zip(parts, parts.dropFirst()).first { $0.0.hasSuffix(label + "=") }.map { String($0.1) }
+            }
+            if let key = value(of: first) { found[key] = value(of: second) }
+        }
+        return found
+    }
+
     /// Whether the page comes from a member that has a leader, and whose cluster does not include `member`.
     package func hasLeader(without member: UInt64) -> Bool {
         let label: String = #"Remote="\#(String(member, radix: 16))""#

@@ -22,7 +22,7 @@ struct InitialCheck {
     /// Compares the hash of this member's data with the hashes of its peers.
     /// - Throws: if the data differ. With `--resync-corrupt-member`, a member that a majority proves wrong starts
     ///   instead, but serves no clients.
-    func run(_ member: BootstrappedMember) async throws {
+    func run(_ member: BootstrappedMember, as identity: PeerIdentity) async throws {
         let id = member.memberID
         logger.info("starting initial corruption check", metadata: ["local-member-id": "\(id)"])
         let start: ContinuousClock.Instant = .now
@@ -32,13 +32,13 @@ struct InitialCheck {
         // long.
         let probing: ClusterDirectory = directory(settings.requestTimeout)
         let hashing: ClusterDirectory = directory(settings.requestTimeout + (.now - start) * 10)
-        let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { [cluster = member.clusterID] group in
+        let hashes: [PeerHash] = await withTaskGroup(of: [PeerHash].self) { group in
             for peer in member.otherMembers {
                 group.addTask {
                     guard await probing.reaches(peer) else {
                         return [PeerHash(member: peer.id, answer: .none("it does not respond"))]
                     }
-                    return await hashing.hashes(of: [peer], atRevision: own.newestRevision, in: cluster)
+                    return await hashing.hashes(of: [peer], atRevision: own.newestRevision, as: identity)
                 }
             }
             return await group.reduce([], +).sorted { $0.member < $1.member }

@@ -109,17 +109,27 @@ enum MemberStart {
                 localID: member, clusterID: cluster, peerURLs: settings.peerURLs,
                 version: SemanticVersion(ofPeer: Version.api) ?? SemanticVersion(major: 3, minor: 7))
         }
+        // Until the member runs and gives its own status, the file tells which peers have this cluster's data.
+        func storedIdentity(_ member: MemberID, _ cluster: ClusterID) -> PeerIdentity {
+            var stored = identity(member, cluster)
+            if let record = try? IdentityFile(settings, on: disk).read(of: member, in: cluster), record.identity != nil
+            {
+                stored.header = IdentityHeader(IdentityStatus(record, hasHistory: true))
+            }
+            return stored
+        }
         let members: ClusterDirectory = directory(timeout: settings.requestTimeout)
         let opened: BootstrappedMember
         do throws(MemberError) { opened = try open(settings, on: platform, logger, asking: members) } catch {
             guard settings.resyncsCorruptMember, error.kind == .corruption else { throw error }
             guard let damaged = DamagedMember(settings, on: disk) else { throw error }
             try await ResyncAtStart(member: damaged, transport: transport, directory: members, logger: logger)
-                .run(as: identity(damaged.memberID, damaged.clusterID), after: error)
+                .run(as: storedIdentity(damaged.memberID, damaged.clusterID), after: error)
             opened = try open(settings, on: platform, logger, asking: members)
         }
         if configuration.checksDataAtStart {
-            try await InitialCheck(settings, logger, directory: directory).run(opened)
+            try await InitialCheck(settings, logger, directory: directory)
+                .run(opened, as: storedIdentity(opened.memberID, opened.clusterID))
         }
         let member = try MemberLoop.start(
             opened, settings, on: platform, network: transport, logger: logger, onReady: onReady,

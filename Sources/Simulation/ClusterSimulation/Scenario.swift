@@ -8,7 +8,7 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants
+    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants, upgrades
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -42,6 +42,8 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
             "Tenants with random limits add keys: each stays within its size and its rate, and is refused alone."
         case .versionChanges:
             "The cluster's version is lowered, and raised by rolling restarts; the number has no meaning."
+        case .upgrades:
+            "Members change to and from a release without cluster identities, and get one; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
         case .pairs:
             "One of two voters is replaced, and members end just after each change; the number has no meaning."
@@ -260,6 +262,7 @@ package struct Scenario: Codable, Sendable {
             case .flood: return Flood(group(.milliseconds(25)), world)
             case .tenants: return Tenants(group(.milliseconds(150)), world, clients: clients)
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
+            case .upgrades: return Upgrades(group(.milliseconds(300)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             case .pairs: return Pairs(group(.milliseconds(200)), world)
             }

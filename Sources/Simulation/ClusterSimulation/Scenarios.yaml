@@ -153,6 +153,13 @@
   workloads: {versionChanges: 1, registers: 5, bank: 2, locks: 2}
   faults: {kill: 7, isolate: 7, powerLoss: 9}
 
+- name: upgrades
+  about: A running cluster gets its identity, while members fail, are cut off, are replaced and go back to older releases.
+  seconds: 30
+  workloads: {upgrades: 1, replacements: 1, registers: 2, leaderMoves: 1}
+  faults: {kill: 8, powerLoss: 8, powerLossAtSync: 8, isolate: 6, cutLink: 8, lossyNetwork: 8, slowDisk: 8, pause: 10}
+  faultLength: [0.02, 2]
+
 - name: priorities
   about: Members with priorities end again and again, and an operator moves the leadership against them.
   seconds: 30

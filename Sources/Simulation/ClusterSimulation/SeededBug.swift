@@ -53,6 +53,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
         case .member(.trustSilence), .member(.stepDownForOwnDisk), .member(.timeOutDuringOwnSync): ["delays"]
         case .member(.compactWithoutPace): ["flood"]
         case .member(.ignoreGrowthInFlight): ["tenants"]
+        case .member(.chooseIdentityAlone): ["upgrades"]
         case .member(.trimBehindFetchedDatabase): ["corruptions"]
         case .member(.forgetTransfers), .member(.dropForwardedProposals): ["priorities"]
         case .member: ["crashes", "disks", "snapshots"]

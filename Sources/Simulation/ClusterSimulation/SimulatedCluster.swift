@@ -66,6 +66,7 @@ package final class SimulatedCluster {
     /// travel with the periodic probes between peers.
     private var latestChecksums: [Int: PeerChecksums] = [:]
     private var deliveredChecksums: [[Int]: PeerChecksums] = [:]
+    var identities: SimulatedIdentities = SimulatedIdentities()
     private var nextProbe = Instant(nanoseconds: 0)
     /// The requests that members have forwarded to their leader, by their call ID at the leader.
     private var forwardedCalls: [UInt64: ForwardedCall] = [:]
@@ -167,6 +168,7 @@ package final class SimulatedCluster {
         disks[i].releaseLocks()
         dropUnread(i)
         forgetChecksums(i)
+        identities.processEnded(i)
         for (callID, call) in forwardedCalls.sorted(by: { $0.key < $1.key }) where call.leader == i {
             forwardedCalls[callID] = nil
             members[call.sender]?.receive(call.report(nil))
@@ -241,6 +243,7 @@ package final class SimulatedCluster {
     /// Gives each running member its reachable peers' checksums of applied data, which it uses to detect divergence.
     /// Checksums that are unchanged since the last exchange are skipped.
     package func exchangeChecksums() {
+        exchangeIdentities()
         for asking in ids.indices where members[asking] != nil {
             for asked in ids.indices where asked != asking && responder(ids[asked], for: asking) != nil {
                 let account = latestChecksums[asked] ?? PeerChecksums()
@@ -252,6 +255,7 @@ package final class SimulatedCluster {
     }
 
     private func deliver(_ work: PeerWork, from sender: Int) throws {
+        if let status = work.identity { try announce(status, from: sender) }
         appendsSent += work.messages.count { $0.type == .append }
         for message in work.messages {
             messagesSent[message.type, default: 0] += 1
@@ -264,6 +268,7 @@ package final class SimulatedCluster {
                 continue
             }
             try transmit(.message(message), from: sender, to: receiver) { [self] in
+                introduce(sender, to: receiver)
                 members[receiver]?.receive(.messages([message]))
             } fail: { [self] in
                 members[sender]?.receive(.unreachable(message.to))
@@ -293,6 +298,7 @@ package final class SimulatedCluster {
                     unread[receiver]?.snapshots.append(snapshot.message)
                     return
                 }
+                introduce(sender, to: receiver)
                 members[receiver]?.receive(.snapshot(snapshot.message))
                 tellSender(of: snapshot.message, failed: false)
             } fail: { [self] in
@@ -310,7 +316,10 @@ package final class SimulatedCluster {
         for promotion in work.promotions { try forward(promotion, from: sender) }
         for request in work.leaseRequests { try forward(request, from: sender) }
         for item in work.corruption { try deliver(item, from: sender) }
-        for case .add(let id, _) in work.changes where responder(id, for: sender) != nil {
+        for case .add(let id, _) in work.changes {
+            guard let peer = reachable(id, from: sender), !areSeparated(sender, peer) else { continue }
+            tellIdentity(of: peer, to: sender)
+            guard !identities.conflict(sender, peer) else { continue }
             members[sender]?.receive(.activity(of: id, since: memberClocks[sender].now()))
         }
         // A removed member loses its streams, dials again, and is refused.
@@ -322,7 +331,7 @@ package final class SimulatedCluster {
         }
     }
 
-    private func transmit(
+    func transmit(
         _ content: Transmission.Content, from sender: Int, to receiver: Int,
         _ arrive: @escaping () throws -> Void, fail: @escaping () -> Void = {}
     ) throws {
@@ -482,12 +491,12 @@ package final class SimulatedCluster {
         return answers.sorted { $0.member < $1.member }
     }
 
-    /// Returns the index of member `id`, if `sender` can reach it and get its response.
+    /// Returns the index of member `id`, if `sender` can reach it, is of the same cluster, and gets its response.
     private func responder(_ id: MemberID, for sender: Int) -> Int? {
-        reachable(id, from: sender).flatMap { areSeparated(sender, $0) ? nil : $0 }
+        reachable(id, from: sender).flatMap { areSeparated(sender, $0) || identities.conflict(sender, $0) ? nil : $0 }
     }
 
-    private func reachable(_ id: MemberID, from sender: Int) -> Int? {
+    func reachable(_ id: MemberID, from sender: Int) -> Int? {
         guard let i = ids.firstIndex(of: id), members[i] != nil, !cutOff.contains(i), !cutOff.contains(sender),
             !deaf.contains(i),
             cutLinks.isEmpty || (!cutLinks.contains([i, sender]) && !cutLinks.contains([sender, i]))

@@ -153,6 +153,7 @@ package final class SimulatedMember {
         if let fetched = output.replace { backendWork.append(.replace(fetched)) }
         for path in output.unwantedFiles { backendWork.append(.remove(path)) }
         for path in output.markers { backendWork.append(.mark(path)) }
+        if let record = output.identity { backendWork.append(.storeIdentity(record)) }
         if output.scrubs { backendWork.append(.scrub) }
         if let wanted = output.fetch { fetch = wanted }
         if !output.peers.isEmpty { outgoing.append(output.peers) }
@@ -160,6 +161,7 @@ package final class SimulatedMember {
         isRemoved = isRemoved || output.isRemoved
         if output.becameReady { isReady = true }
         if let error = output.failure { failure = failure ?? error }
+        if let marker = output.failure?.marker { try? disk.createMarker(marker) }
         for (_, batch) in output.responses {
             watchMessages += batch.watches
             keptReceipts?.append(contentsOf: batch.receipts)

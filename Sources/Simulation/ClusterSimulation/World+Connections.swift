@@ -48,7 +48,9 @@ extension World {
 
     private func connectionBegins(at peer: Int, with i: Int) {
         report(to: peer, of: i, after: .milliseconds(10)...(.milliseconds(500))) { [unowned self] member, clock in
-            if cluster.members[i] != nil { member.receive(.activity(of: cluster.id(i), since: clock.now())) }
+            guard cluster.members[i] != nil else { return }
+            cluster.tellIdentity(of: i, to: peer)
+            member.receive(.activity(of: cluster.id(i), since: clock.now()))
         }
     }
 

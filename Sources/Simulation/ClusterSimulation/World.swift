@@ -81,6 +81,8 @@ package final class World {
     var interruptions: [Interruption] = []
     /// Called when a crash that was planned for a disk operation has ended a member's process.
     var onInterruption: ((Int, PlannedFault) -> Void)?
+    /// The identity that the first member has stored, or nil if none has.
+    var identity: ClusterIdentity?
     /// The greatest commit index that a member has known.
     private var committed = LogIndex.zero
     /// The newest revision up to which a client has requested a compaction.
@@ -178,6 +180,7 @@ package final class World {
             return
         }
         try watchLeader(i, member)
+        try watchIdentity(i, member)
         try cluster.sendOutput(of: i)
         try cluster.returnForwardedResponses()
         deliverResponses(of: i, member)
@@ -445,6 +448,13 @@ package final class World {
     }
 
     // MARK: Invariants
+
+    private func watchIdentity(_ i: Int, _ member: SimulatedMember) throws {
+        guard let own = member.core.clusterIdentity, let first = exchange(&identity, with: own), first != own else {
+            return
+        }
+        throw Violation("a cluster has one identity", "member \(i) has \(own), and another had \(first)")
+    }
 
     private func watchLeader(_ i: Int, _ member: SimulatedMember) throws {
         let term = member.core.term

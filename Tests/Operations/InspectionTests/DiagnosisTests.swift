@@ -37,6 +37,23 @@ import Testing
         #expect(examination.findings(at: now).map(\.check) == ["endpoints", "learner"])
     }
 
+    @Test func peersTellTheIdentityOfAMemberThatDoesNotAnswer() {
+        var examination = Examination()
+        examination.subjects = ["m1", "m2", "m3"].map { .init(name: $0) }
+        for i in 0..<3 { examination.subjects[i].id = UInt64(0xa1 + i) }
+        let own = "martlet_cluster_identity{identity=\"2027-b\"} 1\netcd_debugging_mvcc_current_revision 11\n"
+        for i in 0..<2 { examination.subjects[i].metrics = MetricSamples(own) }
+        func texts() -> [String] { examination.findings(at: now).filter { $0.check == "identity" }.map(\.text) }
+        #expect(texts().isEmpty)
+        examination.subjects[0].metrics = MetricSamples(
+            own + #"martlet_cluster_foreign_members{identity="2026-a",member="a3"} 1"#)
+        #expect(
+            texts() == [
+                "members with one cluster ID hold the data of different clusters: 2026-a at m3; "
+                    + "2027-b at m1 (revision 11), m2 (revision 11)"
+            ])
+    }
+
     @Test func aRootPasswordWithoutAuthenticationIsAWarning() {
         #expect(checks(["martlet_auth_missing": 1]) == ["warning authentication"])
         #expect(checks(["martlet_auth_missing": 0]).isEmpty)
@@ -237,7 +254,7 @@ import Testing
         let words = (0..<200).map { _ in
             (0..<random.next(below: 5)).map { _ in pieces[random.next(below: 15)] }.joined()
         }
-        let line = words.map(SafeText.shellWord).joined(separator: " ")
+        let line = words.map(ShellWord.quote).joined(separator: " ")
         #expect(line.utf8.allSatisfy { (0x20..<0x7F).contains($0) })
         let result = try await Subprocess.run("/bin/bash", ["-c", #"printf '%s\0' "# + line])
         #expect(result.output == words.flatMap { $0.utf8 + [0] })

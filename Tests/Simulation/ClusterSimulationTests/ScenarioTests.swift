@@ -52,6 +52,7 @@ import Testing
             "strangers at diskFull",
         ],
         "recoveries": ["new clusters forced", "members added"],
+        "upgrades": ["identities agreed", "returns to an older release", "members added"],
         "versions": ["downgrades to 3.5", "upgrades to 3.7"],
     ]
 

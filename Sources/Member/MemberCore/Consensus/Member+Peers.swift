@@ -28,14 +28,14 @@ extension Member {
         switch report {
         case .messages(let received):
             let dropped = droppedMessageType
-            for message in received {
+            for message in received where identity.admits(message, context) {
                 if message.type == .snapshot {
                     refuseBareSnapshot(message)
                 } else {
                     messages.receive(message, dropping: dropped, context)
                 }
             }
-        case .snapshot(let message): messages.receive(message, context)
+        case .snapshot(let message): if identity.admits(message, context) { messages.receive(message, context) }
         case .unreachable(let id): context.node.reportUnreachable(id)
         case .snapshotSent(let id, let failed): snapshots.sent(to: id, failed: failed, context)
         case .activity(let id, let since):
@@ -46,7 +46,10 @@ extension Member {
         case .program(let id, let isMartlet):
             context.peers.setProgram(of: id, isMartlet: isMartlet)
             context.chooseTokenForm()
-        case .applyChecksums(let id, let account): integrity.received(account, from: id, context)
+        case .applyChecksums(let id, let account):
+            if !identity.isForeign(id) { integrity.received(account, from: id, context) }
+        case .identity(let id, let status): identity.received(status, from: id, context)
+        case .calledByOtherCluster(let call): loneBootstrap.called(call, context)
         case .corruption(let report):
             integrity.handle(report, context)
             refuseClientsInQuarantine()
@@ -76,10 +79,10 @@ extension Member {
         context.node.leaderHasEnded()
     }
 
-    /// Sends raft's messages, except those to removed members. A snapshot message is queued until the backend file can
-    /// be sent with it.
+    /// Sends raft's messages, except those to removed members and those that the cluster's identity rules out. A
+    /// snapshot message is queued until the backend file can be sent with it.
     func send(_ outgoing: [Message]) {
-        for message in outgoing where !context.applier.cluster.isRemoved(message.to) {
+        for message in outgoing where !context.applier.cluster.isRemoved(message.to) && identity.maySend(message) {
             if message.type == .snapshot {
                 snapshots.send(message, context)
             } else {

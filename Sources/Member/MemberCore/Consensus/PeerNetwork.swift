@@ -19,6 +19,9 @@ public protocol PeerNetwork: AnyObject, Sendable {
 /// message may be addressed to a newly added peer.
 public struct PeerWork: Sendable {
     public var changes: [PeerChange] = []
+    /// What this member tells its peers about the cluster's identity, or nil if that is unchanged. It applies to the
+    /// connections that `changes` open.
+    public var identity: IdentityStatus?
     public var messages: [Message] = []
     public var snapshots: [OutgoingSnapshot] = []
     /// Whether to request the versions of all members. The response arrives as `PeerReport.versions`.
@@ -35,7 +38,7 @@ public struct PeerWork: Sendable {
 
     public var isEmpty: Bool {
         changes.isEmpty && messages.isEmpty && snapshots.isEmpty && promotions.isEmpty && leaseRequests.isEmpty
-            && corruption.isEmpty && !asksVersions && applyChecksums == nil
+            && corruption.isEmpty && !asksVersions && applyChecksums == nil && identity == nil
     }
 }
 
@@ -102,6 +105,11 @@ public enum PeerReport: Sendable {
     case program(of: MemberID, isMartlet: Bool)
     /// A peer has sent new checksums of what its recent log entries wrote to its store.
     case applyChecksums(of: MemberID, PeerChecksums)
+    /// A peer has sent a new status of the cluster's identity. The status is nil if the peer no longer sends one. A
+    /// peer's first status is reported before its first message.
+    case identity(of: MemberID, IdentityStatus?)
+    /// A node that is not in this member's cluster has addressed this member as one of its peers.
+    case calledByOtherCluster(ForeignCall)
     case corruption(CorruptionReport)
     /// The leader's response to a forwarded promotion.
     case promoted(number: UInt64, EtcdError?)

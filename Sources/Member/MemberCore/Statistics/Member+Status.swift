@@ -77,6 +77,8 @@ extension Member {
             .init(
                 id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: $0.clientURLs, isLearner: $0.isLearner)
         }
+        metrics.clusterIdentity = identity.identity
+        metrics.foreignMembers = identity.foreignMembers(of: context.applier.cluster)
         metrics.clusterVersion = context.applier.cluster.version.map { "\($0)" } ?? ""
         metrics.storageVersion = context.storageVersion
         metrics.isDowngrading = context.applier.cluster.downgrade.isEnabled

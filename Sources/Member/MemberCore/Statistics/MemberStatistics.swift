@@ -11,6 +11,10 @@ public struct MemberStatistics: Sendable {
     // MARK: Identity and membership
 
     public var clusterID = ClusterID(0)
+    /// The identity of the cluster, or nil until the members have agreed on one.
+    package var clusterIdentity: ClusterIdentity?
+    /// The members that have another identity than this one, ordered by ID.
+    package var foreignMembers: [(member: MemberID, identity: ClusterIdentity)] = []
     public var memberID = MemberID.none
     public var name = ""
     public var isLearner = false

@@ -68,6 +68,16 @@ package struct MetricsPage: Sendable {
                 "etcd_network_known_peers", "1 for each known member of the cluster.", 1,
                 [("Local", "\(member.memberID)"), ("Remote", "\(peer.id)")])
         }
+        if let identity = member.clusterIdentity {
+            out.gauge(
+                "martlet_cluster_identity", "The bootstrap or restore from which the member's data descend; always 1.",
+                1, [("identity", "\(identity)")])
+        }
+        for (peer, identity) in member.foreignMembers {
+            out.gauge(
+                "martlet_cluster_foreign_members", "1 for each member that has another cluster identity than this one.",
+                1, [("member", "\(peer)"), ("identity", "\(identity)")])
+        }
         for alarm in member.alarms {
             out.gauge(
                 "etcd_debugging_server_alarms", "1 for each raised alarm.", 1,

@@ -255,6 +255,7 @@ package struct Bootstrapper {
         config.repeatsProbesEmpty = true
         config.omitsRepeatedAcknowledgements = true
         config.countsReaderForQuorum = true
+        config.learnerForgetsSilentLeader = true
         config.preVote = configuration.preVote
         config.seed = seed
         config.log = raftLog

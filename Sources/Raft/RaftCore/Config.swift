@@ -60,8 +60,12 @@ public struct Config: Sendable {
     public var omitsRepeatedAcknowledgements: Bool = false
     /// Whether a leader skips the heartbeat round for a follower's read request when the two form a quorum, as in a
     /// cluster of three. This is safe because the follower ignores responses from past terms: by accepting the
-    /// response, it confirms the leader just as a heartbeat would. No clock is involved.
+    /// response, it confirms the leader just as a heartbeat would. No clock is involved. A learner is part of no
+    /// quorum, so its requests get the heartbeat round.
     public var countsReaderForQuorum: Bool = false
+    /// Whether a learner forgets a leader that has been silent for as long as a voter would wait before it campaigns.
+    /// A learner never campaigns, so otherwise it names its last leader for as long as it is cut off.
+    public var learnerForgetsSilentLeader: Bool = false
     /// Whether a node requests pre-votes before it raises its term, so that a partitioned node does not disrupt the
     /// cluster (Raft thesis, section 9.6).
     public var preVote = false

@@ -40,7 +40,8 @@ extension Raft {
 
     /// Whether this leader and `peer` form a quorum. If so, a read request from `peer` needs no heartbeat round,
     /// because a newer leader would need the vote of one of the two. This node was still in its term after the read
-    /// began, and `peer` accepts the response only if it has not entered a later term either.
+    /// began, and `peer` accepts the response only if it has not entered a later term either. Only voters are
+    /// counted, because an election does not need a learner.
     private func isQuorum(with peer: MemberID) -> Bool {
         guard peer != .none, peer != id else { return false }
         return tracker.configuration.voters.committedIndex { $0 == id || $0 == peer ? LogIndex(1) : nil } == LogIndex(1)

@@ -288,6 +288,10 @@ public struct ReadState: Sendable, Hashable {
             electionElapsed = 0
             if config.ordersCampaigns { countPreVoteRetries() }
             hup(config.preVote ? .preElection : .election)
+        } else if config.learnerForgetsSilentLeader && leader != .none && isLearner
+            && electionElapsed >= electionTimeout
+        {
+            forgetLeader()
         }
     }
 

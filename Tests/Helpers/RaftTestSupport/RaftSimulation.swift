@@ -132,6 +132,7 @@ package struct RaftSimulation {
         config.repeatsProbesEmpty = options.repeatsProbesEmpty
         config.omitsRepeatedAcknowledgements = options.omitsRepeatedAcknowledgements
         config.countsReaderForQuorum = options.countsReaderForQuorum
+        config.learnerForgetsSilentLeader = options.ordersCampaigns
         config.seed = random.next()
         config.trace = options.trace
         #if DEBUG

@@ -75,7 +75,7 @@ struct RecoveryReport {
             lines.append(
                 "  martletctl member add \(ShellWord.quote(other.name.isEmpty ? other.id : other.name)) --learner "
                     + "--peer-urls \(ShellWord.quote(other.peerURLs.joined(separator: ",")))")
-            lines.append("  martletctl member promote ID")
+            lines.append("  martletctl member promote ID --wait")
         }
         return lines.joined(separator: "\n")
     }

@@ -3,9 +3,9 @@ package import MartletClient
 internal import MartletEtcdProto
 internal import SwiftProtobuf
 
-/// Replaces a member by a new one that votes only once it has the data. Call `exchange`, and then `promote`. Each step
-/// is derived from the current member list, so a call with an unknown outcome does no harm, and an interrupted
-/// replacement can be continued.
+/// Replaces a member by a new one that votes only once it has the data. Call `exchange`, and then run a
+/// ``LearnerPromotion``. Each step is derived from the current member list, so a call with an unknown outcome does no
+/// harm, and an interrupted replacement can be continued.
 package struct MemberReplacement: Sendable {
     package let oldID: UInt64
     /// The member to replace, or nil if an earlier run has removed it.
@@ -14,8 +14,6 @@ package struct MemberReplacement: Sendable {
     package let peerURLs: [String]
     /// The members that stay.
     package let others: [Member]
-
-    private static let pause: Duration = .milliseconds(250)
 
     /// Plans the replacement, and checks everything that can be checked before the old member is removed.
     /// - Parameters:
@@ -99,7 +97,7 @@ package struct MemberReplacement: Sendable {
 
     /// Removes the old member, and adds the new one as a learner.
     package func exchange(at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws -> Member {
-        try await retrying(until: deadline) {
+        try await MembershipRetry.run(until: deadline) {
             let members: [Member] = try await client.members()
             if members.contains(where: { $0.id == oldID }) {
                 try await client.removeMember(oldID)
@@ -107,38 +105,6 @@ package struct MemberReplacement: Sendable {
             }
             if let added = members.first(where: { $0.peerURLs.sorted() == peerURLs }) { return added }
             return try await client.addMember(peerURLs: peerURLs, asLearner: true)
-        }
-    }
-
-    /// Waits until the learner has started and caught up, and makes it a voter.
-    package func promote(_ id: UInt64, at client: EtcdClient, until deadline: ContinuousClock.Instant) async throws {
-        _ = try await retrying(until: deadline) { () -> Member? in
-            guard let member = try await client.members().first(where: { $0.id == id }) else {
-                throw AdministrationError("the new member has been removed meanwhile")
-            }
-            if !member.isLearner { return member }
-            if member.name.isEmpty { throw ClientError(.unavailable, "the new member has not started") }
-            try await client.promoteMember(id)
-            return member
-        }
-    }
-
-    /// Retries `step` until it returns a member, or a transient error persists past `deadline`. Members refuse
-    /// membership changes for some seconds after they have connected. They also refuse to promote a learner until that
-    /// is safe.
-    private func retrying(until deadline: ContinuousClock.Instant, _ step: () async throws -> Member?) async throws
-        -> Member
-    {
-        let transient: [EtcdError?] = [
-            .learnerNotReady, .memberNotLearner, .memberNotFound, .peerURLExists, .notEnoughStartedMembers,
-        ]
-        while true {
-            do { if let result = try await step() { return result } } catch let error as ClientError
-                where error.isTransient || error.isOutcomeUnknown || transient.contains(error.answer)
-            {
-                guard ContinuousClock.now < deadline else { throw error }
-            }
-            try await Task.sleep(for: Self.pause)
         }
     }
 }

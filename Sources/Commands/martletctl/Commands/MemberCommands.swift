@@ -86,15 +86,31 @@ struct MemberCommands: ParsableCommand {
 
     struct Promote: ClientCommand {
         static let configuration: CommandConfiguration = .init(
-            "member promote ID", "Makes a learner that has caught up a voter.")
+            "member promote ID", "Makes a learner that has caught up a voter.",
+            """
+              martletctl member promote ef4715729f993f67 --wait
+
+            With --wait it also succeeds if the member votes already, so a script can repeat it.
+            """)
+        private static let defaultWait: Duration = .seconds(3600)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
+        @Flag(help: "Waits until the learner has started and caught up, for up to an hour.") var wait: Bool = false
+        @Option(help: "Waits as --wait does, but for up to this long.") var waitTimeout: Timeout?
 
         func run(_ session: Session) async throws {
             let id: UInt64 = try member(operands)
-            let response: Etcdserverpb_MemberPromoteResponse = try await session.call(
-                "Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.with { $0.id = id }, as: .change)
+            let response: Etcdserverpb_MemberPromoteResponse
+            if let limit = waitTimeout?.duration ?? (wait ? Self.defaultWait : nil) {
+                var reasons: Set<String> = []
+                response = try await LearnerPromotion.run(id, at: session.client, within: limit) { reason in
+                    if reasons.insert("\(reason)").inserted { Terminal.note("Waiting: \(reason)") }
+                }
+            } else {
+                response = try await session.call(
+                    "Cluster/MemberPromote", Etcdserverpb_MemberPromoteRequest.with { $0.id = id }, as: .change)
+            }
             try session.confirm(response, said(of: id, "promoted in", response.header))
         }
     }

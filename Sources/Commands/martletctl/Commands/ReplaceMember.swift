@@ -47,7 +47,7 @@ extension MemberCommands {
             if !isJSON || !yes { (isJSON ? Terminal.note : Terminal.print)(describe(plan, learner: learner)) }
             if !yes { try await StandardInput.requireConsent("Replace the member?") }
             // Talk to the remaining voters, because the given endpoints may be those of the leaving member or of a
-            // learner.
+            // learner of etcd, which refuses these calls.
             let unfit: [String] = (plan.old?.clientURLs ?? []) + plan.others.filter(\.isLearner).flatMap(\.clientURLs)
             settings.endpoints.removeAll { endpoint in
                 unfit.contains { $0 == endpoint || $0.hasSuffix("//" + endpoint) }
@@ -58,7 +58,7 @@ extension MemberCommands {
                 let added: Member = try await plan.exchange(at: client, until: .now + Self.exchangeTimeout)
                 if added.isLearner { announce(added, plan, learner: learner, asJSON: isJSON) }
                 if learner { return }
-                try await plan.promote(added.id, at: client, until: .now + min(wait.duration, .seconds(1 << 30)))
+                try await LearnerPromotion.run(added.id, at: client, within: wait.duration)
                 let newID: String = String(added.id, radix: 16)
                 Terminal.print(
                     isJSON

@@ -3,6 +3,9 @@ internal import MartletMVCC
 
 /// The set of conditions that currently limit what a member can serve. `admission(of:)` uses it to decide whether a
 /// client's request is served, held or refused; ``Condition/admission(of:requiresLeader:)`` is the table of rules.
+///
+/// Being a learner is no such condition. A learner forwards proposals, read index requests and lease renewals to the
+/// leader as a follower does, so it serves the same requests with the same guarantees.
 public struct MemberState: Sendable, Equatable {
     /// One reason why a member may not serve some requests. Several can apply at once. They are checked in the order of
     /// the cases, and the first that delays or refuses a request decides.
@@ -28,7 +31,6 @@ public struct MemberState: Sendable, Equatable {
         /// The WAL hangs or is full, so the member cannot contribute to a quorum. It still serves what the others
         /// commit.
         case logStalled
-        case learner
         /// A leader's snapshot is about to replace the store, which is far behind.
         case installingSnapshot
         /// There is no leader, but an election is expected to produce one soon.
@@ -59,10 +61,6 @@ public struct MemberState: Sendable, Equatable {
     /// Whether the member has had the cluster's current state at some moment since its start.
     package var hasCaughtUp: Bool { ![.replaying, .founding, .joining, .returning].contains(where: contains) }
 
-    /// Whether the member refuses calls because it is a learner. This is false until it has caught up, because it may
-    /// have been promoted meanwhile.
-    package var isServingLearner: Bool { contains(.learner) && servesClients }
-
     private static let unfit: MemberState = MemberState(
         .stopping, .removed, .replaying, .founding, .joining, .returning, .quarantined, .diskStalled)
 
@@ -78,10 +76,6 @@ public struct MemberState: Sendable, Equatable {
         // A large unary response is sent in parts, and was admitted with the first. Its later parts fail only if this
         // member's data may be wrong.
         if case .rangePart(let cursor) = request.body, cursor.left != nil, !contains(.quarantined) { return .serve }
-        // As in etcd, the error for a learner takes precedence over the error for a missing leader.
-        if isServingLearner, case .refuse(let error) = Condition.learner.admission(of: kind, requiresLeader: false) {
-            return .refuse(error)
-        }
         for condition in Condition.allCases where contains(condition) {
             var admission: Admission = condition.admission(of: kind, requiresLeader: request.requiresLeader)
             if case .refuse(let reason) = admission, condition == .quarantined || condition == .diskStalled {
@@ -141,30 +135,22 @@ extension MemberState.Condition {
 
         // An operator needs status and administrative calls to find and replace a member with bad data.
         case (.quarantined, .status), (.quarantined, .administration): .serve
-        case (.quarantined, .readiness), (.quarantined, .serializableRange), (.quarantined, .otherStaleRead),
-            (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
+        case (.quarantined, .readiness), (.quarantined, .data), (.quarantined, .watch), (.quarantined, .backup):
             .refuse(.quarantined)
 
         case (.diskStalled, .status): .serve
-        case (.diskStalled, .readiness), (.diskStalled, .serializableRange), (.diskStalled, .otherStaleRead),
-            (.diskStalled, .data), (.diskStalled, .watch), (.diskStalled, .backup), (.diskStalled, .administration):
+        case (.diskStalled, .readiness), (.diskStalled, .data), (.diskStalled, .watch), (.diskStalled, .backup),
+            (.diskStalled, .administration):
             .refuse(.diskStalled)
 
         case (.logStalled, .readiness): .refuse(.logStalled)
         case (.logStalled, _): .serve
 
-        case (.learner, .readiness), (.learner, .status), (.learner, .serializableRange), (.learner, .backup): .serve
-        case (.learner, .otherStaleRead), (.learner, .data), (.learner, .watch), (.learner, .administration):
-            .refuse(.notSupportedForLearner)
-
         // These requests wait until the snapshot is installed, because their permissions are checked only on arrival.
         // Reads and writes need not wait: they are checked again after a read index or when they are applied.
         case (.installingSnapshot, .watch), (.installingSnapshot, .backup), (.installingSnapshot, .administration):
             .hold
-        case (.installingSnapshot, .readiness), (.installingSnapshot, .status),
-            (.installingSnapshot, .serializableRange), (.installingSnapshot, .otherStaleRead),
-            (.installingSnapshot, .data):
-            .serve
+        case (.installingSnapshot, .readiness), (.installingSnapshot, .status), (.installingSnapshot, .data): .serve
 
         // A full disk refuses nothing here. `SpaceAlarm` refuses the writes that need space, after their clients are
         // authorized.

@@ -101,6 +101,7 @@ package final class GRPCProxy: Sendable {
                 (result: Result<Etcdserverpb_MemberListResponse, GRPCStatus>) in
                 switch result {
                 case .success(let list):
+                    // Learners are left out, because they may be at a distant site, and those of etcd refuse calls.
                     let urls: [ServerURL] = list.members.filter { !$0.isLearner }.flatMap(\.clientUrls)
                         .compactMap { try? ServerURL($0) }
                     if endpoints.replace(with: urls) {

@@ -16,7 +16,8 @@ final class MemberSearch {
     enum Rank: Comparable {
         /// The member responds, but refuses clients or leaves their calls waiting.
         case answers
-        /// The member can serve only stale reads: it is a learner, or has no quorum.
+        /// The member can serve only stale reads: it has no quorum, or is a learner that refuses other calls, as
+        /// etcd's do.
         case servesStaleReads
         case meetsNeed
     }

@@ -8,7 +8,8 @@ internal import Yams
 package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, CaseIterable {
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
-    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants, upgrades
+    case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants
+    case standbys, upgrades
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -45,6 +46,7 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
         case .upgrades:
             "Members change to and from a release without cluster identities, and get one; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
+        case .standbys: "This many learners join and stay, and all other clients use them: reads there are current."
         case .pairs:
             "One of two voters is replaced, and members end just after each change; the number has no meaning."
         }
@@ -114,6 +116,9 @@ package struct Scenario: Codable, Sendable {
         try check(
             workloads[.delays] == nil || workloads[.priorities] == nil, .workloads, "`delays` allows no transfers")
         try check(workloads[.flood] == nil || faults.isEmpty, .workloads, "`flood` allows no faults")
+        try check(
+            workloads[.standbys] == nil || workloads[.replacements] == nil && workloads[.pairs] == nil, .workloads,
+            "`replacements` and `pairs` would promote the `standbys`")
         try check(seconds > 0 && seconds <= 3_600, .seconds, "a run takes more than 0 and at most 3600 s")
         try check(workloads.values.allSatisfy { (1...100).contains($0) }, .workloads, "1 to 100 clients of a kind")
         try check(
@@ -188,6 +193,11 @@ package struct Scenario: Codable, Sendable {
             // Shorten the wait before a leadership transfer. With the default wait, few transfers would coincide with a
             // fault.
             if settings != .defaults { configuration.priorityWaitTimeouts = [1, 1, 2, 4][Int(seed % 4)] }
+        }
+        if let learners = workloads[.standbys] {
+            configuration.learnerLimit = learners
+            // The strict check would refuse the learners during the first five seconds of the run.
+            configuration.strictReconfigurationCheck = false
         }
         if workloads[.flood] != nil { Flood.configure(&configuration) }
         if workloads[.runaway] != nil {
@@ -264,6 +274,7 @@ package struct Scenario: Codable, Sendable {
             case .versionChanges: return VersionChanges(group(.seconds(1)), world)
             case .upgrades: return Upgrades(group(.milliseconds(300)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
+            case .standbys: return Standbys(group(), world, count: clients)
             case .pairs: return Pairs(group(.milliseconds(200)), world)
             }
         }

@@ -128,6 +128,13 @@
   workloads: {replacements: 1, registers: 5, lists: 2, watches: 4}
   faults: {kill: 9, isolate: 9, powerLoss: 12, crashInMembershipChange: 4, crashInStart: 6, crashInRestore: 6}
 
+- name: standbys
+  about: Two learners serve all kinds of clients, while members end, stand still and are separated.
+  seconds: 15
+  workloads: {standbys: 2, registers: 5, bank: 1, watches: 3, locks: 3, leaderMoves: 1}
+  faults: {isolate: 6, split: 5, cutLink: 6, deaf: 9, pause: 7, kill: 9, powerLoss: 12, slowNetwork: 7, slowDisk: 9}
+  faultLength: [0.02, 2.5]
+
 - name: pairs
   about: One of two members is removed, and the other ends just then, while disks and links are slow.
   members: 2

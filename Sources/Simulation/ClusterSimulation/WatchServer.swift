@@ -161,7 +161,7 @@ extension World {
     private func forwardWatches(of i: Int) {
         guard let member = cluster.members[i], let watches = machines[i].watches else { return }
         watches.hub.work()
-        // End the streams that the member cannot serve, because it is a learner or has no leader.
+        // End the streams that the member cannot serve, for example because it has no leader.
         for (stream, _) in watches.hub.takeFailures() {
             guard let receive = watches.end(stream) else { continue }
             scheduler.schedule(after: draw(Self.clientLatency)) { try receive(.lost) }

@@ -118,11 +118,6 @@ package final class World {
     /// The members that have not left the cluster, running or not.
     package var members: [Int] { machines.indices.filter { !machines[$0].isRetired } }
 
-    /// The members that answer linearizable reads: learners do not.
-    package var servingMembers: [Int] {
-        members.filter { !(cluster.members[$0]?.core.localMember?.isLearner ?? false) }
-    }
-
     /// The running member that leads in the latest term.
     package var leader: Int? {
         members.filter { cluster.members[$0]?.core.isLeader ?? false }.max {

@@ -24,14 +24,19 @@ import Testing
         case refused(EtcdError)
     }
 
-    private func request(_ kind: RequestKind) throws -> ClientRequest.Body {
-        switch kind {
+    /// A request of each kind. The kind `data` has three, because a degraded member refuses them with different errors.
+    private enum Sample: CaseIterable {
+        case housekeeping, readiness, status, range, txn, leases, watch, backup, administration
+    }
+
+    private func request(_ sample: Sample) throws -> ClientRequest.Body {
+        switch sample {
         case .housekeeping: .probe(linearizable: false)
         case .readiness: .probe(linearizable: true)
         case .status: .status
-        case .serializableRange: try KV.get("k", serializable: true)
-        case .otherStaleRead: .txn([], .serializableRead)
-        case .data: .leases
+        case .range: try KV.get("k", serializable: true)
+        case .txn: .txn([], .serializableRead)
+        case .leases: .leases
         case .watch:
             .watch(.revision(.init(number: 1, stream: 0), range: .init(key: [0], rangeEnd: [0]), hasPrevious: false))
         case .backup: .snapshot
@@ -39,7 +44,15 @@ import Testing
         }
     }
 
-    private func outcome(_ kind: RequestKind, callID: UInt64, _ member: SimulatedMember) -> Outcome {
+    @Test func everyKindHasASample() throws {
+        let kinds: [RequestKind] = try Sample.allCases.map {
+            RequestKind(ClientRequest(callID: 1, body: try request($0)))
+        }
+        #expect(kinds == [.housekeeping, .readiness, .status, .data, .data, .data, .watch, .backup, .administration])
+        #expect(Set(kinds) == Set(RequestKind.allCases))
+    }
+
+    private func outcome(_ kind: Sample, callID: UInt64, _ member: SimulatedMember) -> Outcome {
         guard kind == .watch else {
             switch member.takeResponse(callID) {
             case nil: return .waits
@@ -59,15 +72,14 @@ import Testing
 
     /// Sends every kind as root and as a stranger, who must be refused where root is served.
     private func expect(
-        _ condition: MemberState.Condition, at i: Int, _ cluster: SimulatedCluster, _ forRoot: (RequestKind) -> Outcome
+        _ condition: MemberState.Condition, at i: Int, _ cluster: SimulatedCluster, _ forRoot: (Sample) -> Outcome
     ) throws {
         #expect(cluster[i].core.state.contains(condition), "\(cluster[i].core.state.conditions)")
         var callID: UInt64 = 100
         for credentials in [Self.root, .none] {
-            for kind in RequestKind.allCases {
+            for kind in Sample.allCases {
                 callID += 1
                 let request = ClientRequest(callID: callID, body: try request(kind), credentials: credentials)
-                #expect(RequestKind(request) == kind)
                 cluster[i].post([request])
                 for _ in 0..<5 { try cluster.step() }
                 var wanted = forRoot(kind)
@@ -142,7 +154,7 @@ import Testing
         #expect(try cluster.run { $0[follower].core.quarantine != nil })
         try expect(.quarantined, at: follower, cluster) {
             if [.housekeeping, .status, .administration].contains($0) { return .served }
-            return .refused([.otherStaleRead, .data].contains($0) ? .retryElsewhere : .quarantined)
+            return .refused([.txn, .leases].contains($0) ? .retryElsewhere : .quarantined)
         }
     }
 

@@ -197,13 +197,7 @@ import Testing
         #expect(try cluster.run { $0[3].isReady && $0[3].core.revision == $0[leader].core.revision })
         #expect(cluster.snapshotsSent > 0)
 
-        // A learner serves what needs no quorum, and nothing else.
-        cluster[3].post([
-            ClientRequest(callID: 3, body: try KV.put("a", "b")), ClientRequest(callID: 4, body: try KV.all()),
-        ])
-        #expect(try cluster.run { $0[3].responses[3] != nil && $0[3].responses[4] != nil })
-        #expect(throws: EtcdError.notSupportedForLearner) { try cluster[3].takeResponse(3)?.get() }
-        _ = try cluster[3].takeResponse(4)?.get()
+        try put("by", "the learner", callID: 3, at: 3, cluster)
 
         cluster[leader].post([ClientRequest(callID: 5, body: .memberPromote(id, forwarded: false))])
         #expect(try cluster.run { $0[leader].responses[5] != nil })

@@ -20,12 +20,9 @@ import Testing
         var testDescription: String { "\(method) \(message) at \(state.conditions)" }
     }
 
-    private static let learner: MemberState = MemberState(.learner)
     private static let cutOff: MemberState = MemberState(.cutOff)
     private static let hasLeader: CallMetadata = CallMetadata(requiresLeader: true)
     private static let badVersion: CallMetadata = CallMetadata(requiresLeader: true, clientAPIVersion: [0xFF])
-    private static let serializable: [UInt8] = [0x38, 1]
-    private static let sortedByValue: [UInt8] = keyed("k") + [0x30, 4] + serializable
 
     /// An empty request is invalid for most of these; the others are not passed to the member.
     private static let methods: [Method] = [
@@ -35,11 +32,7 @@ import Testing
 
     private static let emptyRequests: [Case] = methods.flatMap { (method: Method) -> [Case] in
         [
-            Case(state: learner, method: method, error: .notSupportedForLearner),
             Case(state: cutOff, method: method, metadata: hasLeader, error: .noLeader),
-            Case(
-                state: MemberState(.learner, .cutOff), method: method, metadata: badVersion,
-                error: .notSupportedForLearner),
             Case(state: cutOff, method: method, metadata: badVersion, error: .invalidClientAPIVersion),
         ]
     }
@@ -50,12 +43,9 @@ import Testing
         Case(state: MemberState(.electing), method: .range, metadata: hasLeader, error: .noLeader),
         Case(state: MemberState(.electing), method: .range, message: keyed("k"), metadata: hasLeader),
         Case(state: MemberState(.electing), method: .watch, metadata: hasLeader),
-        Case(state: MemberState(.learner, .replaying), method: .watch),
-        Case(state: learner, method: .range, message: serializable, error: .emptyKey),
-        Case(state: learner, method: .rangeStream, message: sortedByValue, error: .notSupportedForLearner),
-        Case(state: learner, method: .txn, message: [0x12, 0], error: .notSupportedForLearner),
-        Case(state: MemberState(.learner, .cutOff), method: .reflection, metadata: hasLeader),
-        Case(state: learner, method: .put, message: [0xFF], error: .malformedRequest),
+        Case(state: MemberState(.replaying), method: .watch),
+        Case(state: cutOff, method: .reflection, metadata: hasLeader),
+        Case(state: cutOff, method: .put, message: [0xFF], metadata: hasLeader, error: .malformedRequest),
         Case(state: cutOff, method: .healthCheck, message: [0xFF], metadata: hasLeader, error: .malformedRequest),
         Case(state: cutOff, method: .rangeStream, message: [0xFF], metadata: hasLeader, error: .noLeader),
         Case(state: cutOff, method: .healthCheck),
@@ -83,11 +73,8 @@ import Testing
         loop.advanceTime(by: .seconds(1))
     }
 
-    @Test func theMemberHasTheSameOrder() {
-        let state: MemberState = MemberState(.learner, .cutOff)
-        let put: ClientRequest = ClientRequest(callID: 1, body: .put(keyed("k")), requiresLeader: true)
-        #expect(state.admission(of: put) == .refuse(.notSupportedForLearner))
-        #expect(
-            state.admission(of: ClientRequest(callID: 1, body: .status, requiresLeader: true)) == .refuse(.noLeader))
+    @Test func theMemberChecksForALeaderToo() {
+        let status: ClientRequest = ClientRequest(callID: 1, body: .status, requiresLeader: true)
+        #expect(Self.cutOff.admission(of: status) == .refuse(.noLeader))
     }
 }

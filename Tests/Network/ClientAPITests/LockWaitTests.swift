@@ -126,9 +126,9 @@ import Testing
         }
     }
 
-    @Test(arguments: [EtcdError.notSupportedForLearner, .noLeader])
-    func theRefusalsOnArrivalGoFirstAndKeepTheirCodes(error: EtcdError) async throws {
-        member.state.withLock { $0.currentState = MemberState(error == .noLeader ? .cutOff : .learner) }
+    @Test func theLackOfALeaderGoesFirstAndKeepsItsCode() async throws {
+        let error: EtcdError = .noLeader
+        member.state.withLock { $0.currentState = MemberState(.cutOff) }
         try await withClient { client in
             for path in ["v3lockpb.Lock/Unlock", "v3electionpb.Election/Proclaim", "v3electionpb.Election/Resign"] {
                 let status = await #expect(throws: GRPCStatus.self, "\(path)") {

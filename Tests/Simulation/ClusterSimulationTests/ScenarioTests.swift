@@ -45,6 +45,7 @@ import Testing
         "replacements": [
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
         ],
+        "standbys": ["writes at learners", "reads at learners", "locks taken", "events"],
         "pairs": ["members added", "learners promoted", "members removed", "kills after a change"],
         "strangers": [
             "strangers refused", "watches refused", "keys found at new members", "strangers at joining",

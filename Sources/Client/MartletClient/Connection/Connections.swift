@@ -75,6 +75,7 @@ package final class Connections: Sendable {
                     try await $0.unary(
                         "Cluster/MemberList", Etcdserverpb_MemberListRequest.with { $0.linearizable = true })
                 }
+                // Learners are left out, because they may be at a distant site, and those of etcd refuse calls.
                 endpoints.follow(list.members.filter { !$0.isLearner }.flatMap(\.clientUrls))
             } catch {
                 if !lifetime.isStopped { logger.warning("cannot list the members", metadata: ["error": "\(error)"]) }

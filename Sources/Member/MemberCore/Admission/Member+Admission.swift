@@ -20,7 +20,6 @@ extension Member {
         if context.quarantine != nil { state.insert(.quarantined) }
         if health.policy.refusesClients { state.insert(.diskStalled) }
         if health.isLogStalled { state.insert(.logStalled) }
-        if context.applier.cluster.local?.isLearner == true { state.insert(.learner) }
         if snapshots.isInstalling { state.insert(.installingSnapshot) }
         if space.isDiskFull(at: context.now) { state.insert(.diskFull) }
         return state
@@ -143,7 +142,8 @@ extension Member {
     }
 
     var isWriteBudgetOpen: Bool {
-        admission.writeBudget.isOpen(isAlone: context.confState.voters.count == 1) && !isBackendBehind && !isApplyBehind
+        let isAlone: Bool = context.confState.voters.count == 1 && context.confState.voters[0] == context.localID
+        return admission.writeBudget.isOpen(isAlone: isAlone) && !isBackendBehind && !isApplyBehind
     }
 
     /// Whether too many committed entries are unapplied. The limit on writes in flight does not prevent this, because

@@ -84,6 +84,7 @@ extension Member {
         let committed: LogIndex = max(context.node.committed, context.health.leaderCommit)
         health.commitWait.update(reached: committed, target: context.node.lastIndex, at: now)
         health.applyWait.update(reached: context.appliedIndex, target: committed, at: now)
+        health.learnerLags.update(context)
         let own = HealthPolicy.Symptoms(
             log: logPart, backend: backendPart, applyLag: health.applyWait.duration,
             standstill: health.commitWait.standstill,
@@ -189,6 +190,8 @@ extension Member {
         metrics.diskBacklogBytes = context.node.backlogBytes + backendBacklogBytes + entries.waitingBytes
         metrics.refusesForDisk = health.policy.refusesClients
         metrics.isCommitStalled = isCommitStalled
+        let isLearner: Bool = context.confState.learners.contains(context.localID)
+        metrics.learnerLags = isLearner ? [(context.localID, health.applyWait.duration)] : health.learnerLags.all
     }
 
     /// Records how long an iteration of the member's loop took, as measured by the caller.

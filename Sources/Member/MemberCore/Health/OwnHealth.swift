@@ -7,6 +7,7 @@ struct OwnHealth {
     /// How long entries wait for a quorum (`commitWait`), and how long committed ones wait to be applied (`applyWait`).
     var commitWait: IndexWait = IndexWait()
     var applyWait: IndexWait = IndexWait()
+    var learnerLags: LearnerLags = LearnerLags()
     /// Whether a WAL write had been running for three election timeouts at the last tick.
     var isLogStalled: Bool = false
 

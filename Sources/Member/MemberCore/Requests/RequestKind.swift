@@ -1,4 +1,3 @@
-internal import MartletEtcdProto
 internal import MartletWatch
 
 /// A class of requests to which a ``MemberState`` applies the same admission rule.
@@ -8,10 +7,7 @@ package enum RequestKind: Sendable, CaseIterable {
     /// The linearizable probe of `/health` and `/readyz`.
     case readiness
     case status
-    case serializableRange
-    /// A serializable transaction or streamed range, or a read whose client bounds the age of the state.
-    case otherStaleRead
-    /// Linearizable reads, writes, and requests about leases, users and roles.
+    /// Reads and writes of keys, and requests about leases, users and roles.
     case data
     /// The creation of a watch, or a request for its progress.
     case watch
@@ -21,18 +17,12 @@ package enum RequestKind: Sendable, CaseIterable {
 
     /// Classifies a request. The switch has no default, so that a new kind of request cannot be left out.
     package init(_ request: ClientRequest) {
-        let isBounded: Bool = request.maxStaleness.map { $0 > .zero } ?? false
         switch request.body {
         case .probe(false), .cancel, .withdraw, .watch(.changes), .watch(.leave): self = .housekeeping
         case .probe(true): self = .readiness
         case .status, .auth(.localAdministrator): self = .status
-        case .rangePart, .auth(.visibleTenants): self = .serializableRange
-        case .range(let bytes):
-            self = Self.isSerializable(bytes) ? .serializableRange : isBounded ? .otherStaleRead : .data
-        case .rangeStream(let bytes): self = Self.isSerializable(bytes) || isBounded ? .otherStaleRead : .data
-        case .txn(_, .serializableRead): self = .otherStaleRead
-        case .txn(_, .linearizableRead): self = isBounded ? .otherStaleRead : .data
-        case .put, .deleteRange, .txn(_, .write), .compaction, .leaseGrant, .leaseRevoke, .leases, .lease, .auth:
+        case .range, .rangeStream, .rangePart, .txn, .put, .deleteRange, .compaction, .leaseGrant, .leaseRevoke,
+            .leases, .lease, .auth:
             self = .data
         case .watch(.revision): self = .watch
         case .snapshot: self = .backup
@@ -41,6 +31,4 @@ package enum RequestKind: Sendable, CaseIterable {
             self = .administration
         }
     }
-
-    private static func isSerializable(_ range: [UInt8]) -> Bool { (try? RangeCommand(range))?.isSerializable ?? false }
 }

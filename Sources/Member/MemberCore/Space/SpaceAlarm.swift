@@ -5,6 +5,7 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMembership
 internal import Platform
+internal import RaftCore
 
 /// Guards the space for the member's data: enforces the quota, raises and clears the NOSPACE alarm, and tracks whether
 /// the disk is full.
@@ -29,7 +30,7 @@ struct SpaceAlarm {
         _ kind: ProposalKind, _ message: [UInt8], _ context: MemberContext
     ) throws(EtcdError) {
         guard let bound = kind.costBound(message) else { return }
-        if disk.isFull(at: context.now), !context.health.quorum.hasSpace || context.applier.cluster.voters.count < 3 {
+        if disk.isFull(at: context.now), !context.health.quorum.hasSpace || Self.isInEveryQuorum(context) {
             let cost = try context.decode { () throws(WireError) in try kind.cost(message) }
             if cost > 0 { throw .noSpace }
         }
@@ -43,6 +44,10 @@ struct SpaceAlarm {
         if cost == 0 || size + cost < quota { return }
         raise(context)
         throw .noSpace
+    }
+
+    private static func isInEveryQuorum(_ context: MemberContext) -> Bool {
+        context.confState.voters.count < 3 && context.confState.voters.contains(context.localID)
     }
 
     /// Proposes the NOSPACE alarm, unless this member has yet to remove compacted history. It may be slow, catching up

@@ -49,6 +49,9 @@ public struct MemberStatistics: Sendable {
     public var appliedIndex = LogIndex.zero
     /// On a leader, the last entry that each member is known to store, ordered by ID.
     public var matches: [(member: MemberID, index: LogIndex)] = []
+    /// On a leader, how long committed entries wait until each learner has stored them, ordered by ID. On a learner,
+    /// how long the entries that it knows to be committed wait until it has applied them.
+    package var learnerLags: [(learner: MemberID, lag: Duration)] = []
     public var proposalsPending = 0
     public var proposalsFailed: UInt64 = 0
     /// The number of requests that were refused because of a limit, by cause.

@@ -26,7 +26,8 @@ extension Member {
     func followTenants() {
         let store: KeyValueStore = context.applier.store
         store.takeTenantPuts { [context] name, puts in
-            context.tenants[name]?.applied(puts, members: context.confState.voters.count, at: context.now)
+            let members: Int = context.confState.voters.count + context.confState.learners.count
+            context.tenants[name]?.applied(puts, members: members, at: context.now)
         }
         if store.tenantChanges != context.tenants.changes { adoptTenants(isNewStore: false) }
     }

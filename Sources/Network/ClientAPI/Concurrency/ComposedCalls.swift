@@ -108,16 +108,13 @@ final class ComposedCalls<Connection: CallConnection> {
             service.counters.finish(method, .ok)
         case .failure(var error):
             if error is BinaryDecodingError { error = EtcdError.malformedRequest }
-            if method.isServerStream || error as? EtcdError != .malformedRequest {
-                error = service.refusalOnArrival(of: method, requiresLeader: isLeaderUnchecked) ?? error
-            }
+            let failedToDecode: Bool = !method.isServerStream && error as? EtcdError == .malformedRequest
+            if isLeaderUnchecked, !failedToDecode, service.lacksLeader { error = EtcdError.noLeader }
             let code: GRPCCode =
                 switch error {
                 // These errors keep their gRPC codes instead of becoming UNKNOWN, because etcd sends them before its
                 // lock or election service sees the call.
-                case let error as EtcdError
-                where [.malformedRequest, .notSupportedForLearner, .noLeader].contains(error):
-                    error.code
+                case let error as EtcdError where [.malformedRequest, .noLeader].contains(error): error.code
                 case let error as EtcdError where error == .accessChanged: error.code
                 // etcd sends this error as UNKNOWN, which would be HTTP status 500. Give clients of the JSON gateway a
                 // better code, as for an `UnlistedError`. The auth store throws it, so it is an `EtcdError`.

@@ -53,10 +53,9 @@ extension CallService {
             // outcome: see `checkLeader`.
             let requiresLeader: Bool =
                 call.metadata?.requiresLeader == true && (method == .watch || method == .leaseKeepAlive)
-                && member.currentState.contains(.cutOff)
-            if let refusal = refusalOnArrival(of: method, requiresLeader: requiresLeader) { throw refusal }
+            if requiresLeader, member.currentState.contains(.cutOff) { throw .noLeader }
         } catch let failure {
-            let error: EtcdError = firstError(failure, of: method, [], call.metadata)
+            let error: EtcdError = firstError(failure, of: method, call.metadata)
             connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             return counters.finish(method, error.code)
         }

@@ -228,10 +228,7 @@ extension CallService {
             var pending = Call(
                 connection: connection, stream: call.stream, method: method, requestBytes: requestBytes,
                 start: start, deadline: call.deadline)
-            if method == .rangeStream, case .range = body {
-                if let refusal = refusalOnArrival(of: method, requiresLeader: false) { throw refusal }
-                pending.isSortedStream = true
-            }
+            if method == .rangeStream, case .range = body { pending.isSortedStream = true }
             pending.message = call.message
             pending.origin = origin
             if limits.audit != nil, let change = body.canonicalChange { pending.message = change }
@@ -256,7 +253,7 @@ extension CallService {
                     maxStaleness: maxStaleness))
             requests[requests.count - 1].partSize = UInt32(pending.partSize)
         } catch let failure {
-            let error: EtcdError = firstError(failure, of: method, call.message, call.metadata)
+            let error: EtcdError = firstError(failure, of: method, call.metadata)
             observe(method, of: origin, request: call.message, .failure(error))
             connection.fail(call.stream, code: error.code.rawValue, message: error.message)
             counters.finish(method, error.code)

@@ -70,9 +70,7 @@ extension CallService {
         } catch {
             throw .malformedRequest
         }
-        if let refusal = refusalOnArrival(of: method, requiresLeader: call.metadata?.requiresLeader == true) {
-            throw refusal
-        }
+        if call.metadata?.requiresLeader == true, lacksLeader { throw .noLeader }
         if method == .healthList {
             var entry: [UInt8] = []
             Wire.appendBytesField(1, [], to: &entry)

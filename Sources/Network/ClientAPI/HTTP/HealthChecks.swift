@@ -9,6 +9,8 @@ struct HealthChecks {
         case serializableRead = "serializable_read"
         case linearizableRead = "linearizable_read"
         case dataCorruption = "data_corruption"
+        /// A learner fails this check although it serves clients. A rolling restart waits for `/readyz` before it stops
+        /// the next voter, and must not take a learner for a member that votes.
         case nonLearner = "non_learner"
         case diskSpace = "disk_space"
         case commitProgress = "commit_progress"

@@ -103,6 +103,12 @@ package struct MetricsPage: Sendable {
         out.gauge("etcd_server_has_leader", "1 when a leader is known.", member.hasLeader ? 1 : 0)
         out.gauge("etcd_server_is_leader", "1 when this member leads.", member.isLeader ? 1 : 0)
         out.gauge("etcd_server_is_learner", "1 when this member is a learner.", member.isLearner ? 1 : 0)
+        for (learner, lag) in member.learnerLags {
+            out.gauge(
+                "martlet_server_learner_lag_seconds",
+                "How long committed entries wait for a learner: at the leader to be stored, at itself to be applied.",
+                lag.inSeconds, [("learner", "\(learner)")])
+        }
         out.counter("etcd_server_leader_changes_seen_total", "Changes of the leader seen.", member.leaderChanges)
         out.counter(
             "etcd_server_heartbeat_send_failures_total", "Heartbeats sent late by a busy leader.",

@@ -57,7 +57,7 @@ package final class AppendLists: Workload {
     }
 
     package func readFinalState() {
-        for list in 0..<Self.lists { for member in group.host.servingMembers { readUntilAnswered(list, at: member) } }
+        for list in 0..<Self.lists { for member in group.host.members { readUntilAnswered(list, at: member) } }
     }
 
     private func readUntilAnswered(_ list: Int, at member: Int) {

@@ -90,7 +90,7 @@ package final class Bank: Workload {
 
     package func readFinalState() {
         guard isOpen else { return }
-        for member in group.host.servingMembers { readUntilAnswered(at: member) }
+        for member in group.host.members { readUntilAnswered(at: member) }
     }
 
     private func readUntilAnswered(at member: Int) {

@@ -32,8 +32,6 @@ package protocol ClientHost: AnyObject {
     var now: Instant { get }
     /// The indexes of the members that clients know.
     var members: [Int] { get }
-    /// The members that answer linearizable reads: learners do not.
-    var servingMembers: [Int] { get }
     /// The newest revision up to which a client has requested a compaction.
     var compactedRevision: Int64 { get set }
 

@@ -67,7 +67,7 @@ package final class Registers: Workload {
 
     package func readFinalState() {
         for key in Set(history.map(\.key)).sorted().suffix(4 * Self.keys) {
-            for member in group.host.servingMembers { read(key, at: member) }
+            for member in group.host.members { read(key, at: member) }
         }
     }
 

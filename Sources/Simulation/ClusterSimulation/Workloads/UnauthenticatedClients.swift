@@ -4,6 +4,7 @@ internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletMemberCore
+internal import MartletMembership
 internal import MartletWatch
 internal import SwiftProtobuf
 
@@ -57,6 +58,9 @@ final class UnauthenticatedClients: Workload {
             for condition in world.cluster.members[member]?.core.state.conditions ?? [] {
                 group.count("strangers at \(condition)")
             }
+            if world.cluster.members[member]?.core.localMember?.isLearner == true {
+                group.count("strangers at learner")
+            }
             switch group.random.next(below: 5) {
             case 0: watch(at: member)
             case 1 where member >= firstNewMember: readAsAdministrator(at: member)
@@ -67,9 +71,9 @@ final class UnauthenticatedClients: Workload {
     }
 
     private func call(_ body: ClientRequest.Body, at member: Int) {
-        let kind: RequestKind = RequestKind(ClientRequest(callID: 0, body: body))
-        let mayBeServed: Bool =
-            member < firstNewMember && (kind == .status || kind == .serializableRange && !haveRefused.contains(member))
+        // A member that has not refused a stranger yet gets only serializable reads.
+        let isStatus: Bool = RequestKind(ClientRequest(callID: 0, body: body)) == .status
+        let mayBeServed: Bool = member < firstNewMember && (isStatus || !haveRefused.contains(member))
         group.call(body, at: member, credentials: ClientCredentials.none) { [unowned self] result in
             switch result {
             case .success where !mayBeServed: throw Violation(Self.rule, "m\(member) has served a stranger: \(body)")

@@ -16,7 +16,6 @@ import Testing
     }
 
     private static let stranger = Expected.refused(["user name is empty", "authentication failed"])
-    private static let learner: Expected = .refused(["for learner"])
     private static let noLeader: Expected = .refused(["etcdserver: no leader"])
 
     /// Waits for the calls that must end; those that must be held get another half second to show that they are not.
@@ -25,7 +24,7 @@ import Testing
     ) async throws {
         func wanted(_ call: MethodWalk.Call) -> Expected {
             let wanted: Expected = expected(call.method)
-            if call.method.isHealth, [Self.learner, Self.noLeader].contains(wanted) { return wanted }
+            if call.method.isHealth, wanted == Self.noLeader { return wanted }
             return call.method.service.hasPrefix("grpc.") ? .served : wanted
         }
         _ = await becomesTrue { walk.calls.allSatisfy { wanted($0) == .held || $0.outcome() != nil } }
@@ -117,25 +116,20 @@ import Testing
     /// Member 3 is a learner, member 4 a voter that has not started.
     private func walkStates(_ cluster: ClusterUnderTest, _ token: String) async throws {
         let options = cluster.members.map(\.options)
-        for token in [token, nil] {
-            try await walk(options[3], "learner", token: token) { method in
-                guard [.range, .status, .snapshot].contains(method) else { return Self.learner }
-                return token == nil ? Self.stranger : .served
+        try await walk(options[3], "learner", token: nil) { $0 == .authStatus ? .served : Self.stranger }
+        for i in 1...2 { await cluster.crash(i) }
+        for (i, state) in [(0, "cut off"), (3, "learner, cut off")] {
+            let client = try await UnaryClient.connect(to: options[i])
+            try await cluster.wait("the loss of the leader") {
+                try await client.call(MartletClientAPI.Method.status.path, [], metadata: [("hasleader", "true")])
+                    == .failure(.noLeader)
+            }
+            await client.close()
+            for token in [token, nil] {
+                try await walk(options[i], state, token: token, requiresLeader: true) { _ in Self.noLeader }
             }
         }
-        try await walk(options[3], "learner, empty requests", token: nil, isEmpty: true) {
-            [.status, .snapshot].contains($0) ? Self.stranger : Self.learner
-        }
-        for i in 1...3 { await cluster.crash(i) }
-        let client = try await UnaryClient.connect(to: options[0])
-        try await cluster.wait("the loss of the leader") {
-            try await client.call(MartletClientAPI.Method.status.path, [], metadata: [("hasleader", "true")])
-                == .failure(.noLeader)
-        }
-        await client.close()
-        for token in [token, nil] {
-            try await walk(options[0], "cut off", token: token, requiresLeader: true) { _ in Self.noLeader }
-        }
+        await cluster.crash(3)
         try await walk(options[0], "cut off, empty requests", token: nil, requiresLeader: true, isEmpty: true) { _ in
             Self.noLeader
         }

@@ -49,7 +49,6 @@ final class ServerClients: ClientHost, @unchecked Sendable {
     }
 
     var now: Instant { Instant(nanoseconds: UInt64((ContinuousClock.now - start).inNanoseconds)) }
-    var servingMembers: [Int] { members }
 
     func id(of member: Int) -> MemberID { servers.withLock { $0[member].id } }
 

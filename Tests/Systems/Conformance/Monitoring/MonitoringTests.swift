@@ -35,6 +35,8 @@ import Testing
             .union(try families(in: "grafana/dashboard.json"))
             // These exist only with TLS, and after an alarm.
             .subtracting(["martlet_tls_certificate_expiry_timestamp_seconds", "etcd_debugging_server_alarms"])
+            // This exists only in a cluster with a learner, where `StandbyTests` reads it.
+            .subtracting(["martlet_server_learner_lag_seconds"])
         try await ClusterUnderTest.with([martlet, martlet, martlet], arguments: ["--metrics=extensive"]) { cluster in
             try await cluster.put("__martlet/tenants/a", #"{"prefix":"a","max_bytes":1000}"#, at: 0)
             try await cluster.put("a", "b", at: 0)

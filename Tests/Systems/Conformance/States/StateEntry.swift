@@ -109,7 +109,13 @@ struct StateEntry {
         try await changeMembers(toCount: 2) { try await writer.removeMember(cluster.members[0].id) }
         try await changeMembers(toCount: 3) { try await writer.addMember(peerURLs: [options.peerURL], asLearner: true) }
         try cluster.launch(0) { $0.joins = true }
-        try await awaitRead(toFailWith: "for learner")
+        guard cluster.members[0].program.name == "martlet" else {
+            return try await awaitRead(toFailWith: "for learner")
+        }
+        try await cluster.wait("a learner that has caught up") {
+            let status: Etcdserverpb_StatusResponse? = try? await cluster.status(of: 0)
+            return status?.isLearner == true && status?.errors == []
+        }
     }
 
     /// The state cannot be kept: the clients wait at the member while it passes.

@@ -22,8 +22,9 @@ import Testing
             let etcd = hasReference ? Programs.etcd37(for: purpose) : Programs.etcd35(for: purpose)
         else { return }
         try await observe(state, of: martlet, by: etcd) { observers in
+            // Unlike etcd's, a learner of Martlet serves all calls.
             for observer in StateObservers.Observer.allCases
-            where Self.failingWithEtcd[state]?.contains(observer) != true {
+            where state == .learner || Self.failingWithEtcd[state]?.contains(observer) != true {
                 let isSatisfied = try await observers.isSatisfied(observer)
                 #expect(isSatisfied, "\(observer)")
             }

@@ -145,10 +145,9 @@ final class ClusterUnderTest {
         for i in members.indices { members[i].options.initialCluster = list }
     }
 
-    /// Adds a learner, waits until it has caught up, and makes it a voter.
+    /// Adds a learner, and starts it.
     /// - Returns: its place among the members.
-    @discardableResult
-    func join(_ program: ServerProgram, arguments: [String] = []) async throws -> Int {
+    func addLearner(_ program: ServerProgram, arguments: [String] = []) async throws -> Int {
         var options = makeOptions(arguments)
         let added: Etcdserverpb_MemberAddResponse = try await untilAccepted {
             try await self.ask(
@@ -164,12 +163,21 @@ final class ClusterUnderTest {
         let i = members.count - 1
         members[i].options = options
         members[i].server = try await TestServer.start(program, options)
+        return i
+    }
+
+    /// Adds a learner, waits until it has caught up, and makes it a voter.
+    /// - Returns: its place among the members.
+    @discardableResult
+    func join(_ program: ServerProgram, arguments: [String] = []) async throws -> Int {
+        let i = try await addLearner(program, arguments: arguments)
+        let id = members[i].id
         let _: Etcdserverpb_MemberPromoteResponse = try await untilAccepted {
             try await self.ask(
                 self.running[0], "Cluster/MemberPromote",
-                Etcdserverpb_MemberPromoteRequest.with { $0.id = added.member.id })
+                Etcdserverpb_MemberPromoteRequest.with { $0.id = id })
         }
-        // It refuses most calls until it has applied that itself.
+        // A learner of etcd refuses most calls until it has applied that itself.
         try await wait("the promotion at the new member") { (try? await status(of: i))?.isLearner == false }
         return i
     }

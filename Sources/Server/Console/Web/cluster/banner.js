@@ -41,8 +41,6 @@ function warning() {
         "and nothing can be changed here.",
     );
   }
-  const isLearner = overview.members.some((member) => member.id === overview.id && member.is_learner);
-  if (isLearner) return say("warning", `${name} is a learner.`, "It shows its copy of the keys, and changes nothing.");
   if (!overview.serves_clients)
     return say("warning", `${name} is catching up.`, `It is at revision ${overview.revision}.`);
   return null;

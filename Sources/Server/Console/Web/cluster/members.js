@@ -8,7 +8,7 @@ import { nameOf } from "./pulse.js";
 export function leaderOf(overview) {
   const reports = overview.members.flatMap(({ report }) => (report?.leader ? [report] : []));
   const newest = reports.sort((a, b) => Number(BigInt(b.term ?? 0) - BigInt(a.term ?? 0)))[0];
-  // A learner goes on naming a leader that has stepped down.
+  // The other members go on naming a leader for a while after it has stepped down.
   const own = overview.members.find(({ id }) => id === newest?.leader)?.report;
   if (own?.term && own.leader !== newest.leader) return null;
   return newest?.leader ?? (overview.is_leader ? overview.id : null);
@@ -36,10 +36,10 @@ function roleOf(overview, member) {
   if (isDown(member)) return badge("unreachable", "bad");
   if (member.report?.quarantine) return badge("quarantined", "bad");
   if (member.id === leaderOf(overview)) return badge("leader", "good");
-  if (member.is_learner) return badge("learner");
   if (member.report?.leader === null || (member.id === overview.id && !overview.has_leader)) {
     return badge("no leader", "warn");
   }
+  if (member.is_learner) return badge("learner");
   return badge(member.report ? "follower" : "connected");
 }
 

@@ -12,7 +12,6 @@ function describe(error) {
   if (error.message.startsWith("authentication failed")) return "The name or the password is wrong.";
   if (error.hasNoLeader)
     return "A log-in needs a quorum, and this member has none. The cluster's state is shown anyway.";
-  if (error.message.includes("learner")) return "A learner takes no log-in. Open the console of a voter.";
   return `No log-in: ${error.message}.`;
 }
 

@@ -43,7 +43,7 @@ extension Examination {
 
     private func findings(of subject: Subject) -> [Finding] {
         let found: [Finding] = state(of: subject) + space(of: subject) + disk(of: subject) + timing(of: subject)
-        guard let failure = subject.readFailure, !subject.isLearner, hasQuorum,
+        guard let failure = subject.readFailure, hasQuorum,
             !found.contains(where: { $0.severity == .error })
         else { return found }
         let finding: Finding = Finding(
@@ -53,9 +53,13 @@ extension Examination {
     }
 
     /// Whether some voter knows a leader and has not failed a linearizable read. Knowing a leader is not enough,
-    /// because members remember a leader for a while after it has lost its quorum.
+    /// because members remember a leader for a while after it has lost its quorum. A learner counts only if it
+    /// has served such a read, because those of etcd refuse it, and remember a lost leader for ever.
     private var hasQuorum: Bool {
-        subjects.contains { $0.knowsLeader == true && $0.readFailure == nil && !$0.isLearner }
+        subjects.contains { subject in
+            guard subject.isLearner else { return subject.knowsLeader == true && subject.readFailure == nil }
+            return views.contains { $0.member == subject.id && $0.serves }
+        }
     }
 
     private var quorum: [Finding] {

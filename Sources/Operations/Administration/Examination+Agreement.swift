@@ -15,7 +15,7 @@ extension Examination {
         /// first has ended at all endpoints.
         package var revisions: [Int64] = []
         /// The reason why the first linearizable read at this endpoint failed. It stays nil if the user only lacks
-        /// permission.
+        /// permission, or if the member refuses such reads because it is a learner, as etcd's do.
         package var readFailure: String?
         /// The hash of the keys and values at a revision that all endpoints have.
         package var hash: Etcdserverpb_HashKVResponse?
@@ -47,7 +47,11 @@ extension Examination {
                 }
                 guard view.revisions.count == round else { return (client, view) }
                 do { view.revisions.append(try await client.range((Data([0]), Data())).header.revision) } catch {
-                    if round == 0, (error as? ClientError)?.isTransient == true { view.readFailure = "\(error)" }
+                    if round == 0, let error = error as? ClientError, error.isTransient,
+                        error.answer != .notSupportedForLearner
+                    {
+                        view.readFailure = "\(error)"
+                    }
                 }
                 return (client, view)
             }
@@ -173,12 +177,9 @@ extension Examination {
     /// keys. The array is empty if there is only one such member.
     private var comparable: [View] {
         var seen: Set<UInt64?> = [nil, 0]
-        // Learners are left out because they do not answer the requests that are compared. Members whose linearizable
-        // read failed are reported separately.
-        let learners: Set<UInt64?> = Set(subjects.filter(\.isLearner).map(\.id))
-        let members: [View] = views.filter {
-            $0.readFailure == nil && !learners.contains($0.member) && seen.insert($0.member).inserted
-        }
+        // A learner of etcd has no ID here, because it refuses to list the members. Members whose linearizable read
+        // failed are reported separately.
+        let members: [View] = views.filter { $0.readFailure == nil && seen.insert($0.member).inserted }
         return members.count > 1 ? members : []
     }
 

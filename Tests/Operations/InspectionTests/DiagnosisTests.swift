@@ -31,7 +31,7 @@ import Testing
 
     @Test func aLearnerAloneSaysNothingAboutTheQuorum() {
         var (examination, learner) = (Examination(), Examination.Subject(name: "m"))
-        (learner.isLearner, learner.status, learner.readFailure) = (true, .with { $0.leader = 1 }, "not for learners")
+        (learner.isLearner, learner.status) = (true, .with { $0.leader = 1 })
         learner.metrics = MetricSamples("")
         (examination.knowsMembers, examination.subjects) = (false, [learner])
         #expect(examination.findings(at: now).map(\.check) == ["endpoints", "learner"])
@@ -52,6 +52,36 @@ import Testing
                 "members with one cluster ID hold the data of different clusters: 2026-a at m3; "
                     + "2027-b at m1 (revision 11), m2 (revision 11)"
             ])
+    }
+
+    @Test func aLearnerThatServesIsJudgedLikeAFollower() {
+        var examination = Examination()
+        examination.subjects = [1, 2].map { (id: UInt64) in
+            var subject = Examination.Subject(name: "m\(id)")
+            subject.id = id
+            subject.isLearner = id == 2
+            subject.status = .with { $0.leader = 1 }
+            subject.metrics = MetricSamples("")
+            return subject
+        }
+        func problems(_ examination: Examination) -> [String] {
+            examination.findings(at: now).filter { $0.severity != .note }.map(\.check)
+        }
+        examination.views = views { _ in }
+        #expect(problems(examination) == [])
+        examination.views = views { $0.access?.users[[1]] = [] }
+        #expect(problems(examination) == ["users"])
+
+        examination.views = views { ($0.revisions, $0.hash, $0.readFailure) = ([], nil, "timed out") }
+        examination.subjects[1].readFailure = "timed out"
+        #expect(problems(examination) == ["reads"])
+
+        // The voter's client URL cannot be reached from the standby's site, but the learner's read shows the quorum.
+        examination.views = [views { _ in }[1]]
+        examination.subjects[1].readFailure = nil
+        examination.subjects[0].status = nil
+        examination.subjects[0].metrics = nil
+        #expect(problems(examination) == ["unreachable"])
     }
 
     @Test func aRootPasswordWithoutAuthenticationIsAWarning() {
@@ -159,7 +189,12 @@ import Testing
     /// The findings for two members that agree, after a change of the second.
     private func agreement(_ change: (inout Examination.View) -> Void) -> [Finding] {
         var examination = Examination()
-        examination.views = [1, 2].map { (id: UInt64) in
+        examination.views = views(change)
+        return examination.findings(at: now)
+    }
+
+    private func views(_ change: (inout Examination.View) -> Void) -> [Examination.View] {
+        [1, 2].map { (id: UInt64) in
             var view = Examination.View(endpoint: "e\(id)")
             view.list = .with {
                 ($0.header.clusterID, $0.header.memberID) = (7, id)
@@ -169,7 +204,6 @@ import Testing
             if id == 2 { change(&view) }
             return view
         }
-        return examination.findings(at: now)
     }
 
     @Test func aComparisonThatCouldNotRunIsAWarningUnlessTheReleasesDiffer() {

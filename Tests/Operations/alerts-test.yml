@@ -73,3 +73,28 @@ tests:
       - eval_time: 8m
         expr: *firing
         exp_samples: []
+  - name: a lagging standby fires once, also across a change of the leader, until it has caught up
+    interval: 1m
+    input_series:
+      - {series: 'martlet_server_learner_lag_seconds{job="m",instance="a",learner="d"}', values: "60 120 180 stale"}
+      - {series: 'martlet_server_learner_lag_seconds{job="m",instance="b",learner="d"}', values: "_x3 40+60x3 0 0"}
+      - {series: 'martlet_server_learner_lag_seconds{job="m",instance="d",learner="d"}', values: "0+0x8"}
+    promql_expr_test:
+      - eval_time: 4m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 6m
+        expr: count by (alertname, severity, learner) (ALERTS{alertstate="firing"})
+        exp_samples: [{labels: '{alertname="MartletStandbyLags",severity="warning",learner="d"}', value: 1}]
+      - eval_time: 8m
+        expr: *firing
+        exp_samples: []
+  - name: a distant standby, and a new learner that catches up within minutes, fire nothing
+    interval: 1m
+    input_series:
+      - {series: 'martlet_server_learner_lag_seconds{job="m",instance="a",learner="d"}', values: "0.5+0x6"}
+      - {series: 'martlet_server_learner_lag_seconds{job="m",instance="a",learner="e"}', values: "30+60x3 0 0 0"}
+    promql_expr_test:
+      - eval_time: 6m
+        expr: *firing
+        exp_samples: []

@@ -42,6 +42,16 @@ groups:
         annotations:
           summary: A member is down or cut off, and the cluster survives one failure less.
           description: "{{ $labels.instance }} does not reach member {{ $labels.Remote }}. Start or replace it."
+      - alert: MartletStandbyLags
+        # The leader and the learner both report a lag, so the rule fires once for each learner.
+        expr: max without (instance, pod) (martlet_server_learner_lag_seconds) > 10
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A learner is over 10 s behind. Its reads are stale or slow, and a recovery from it would lose writes.
+          description: >-
+            Learner {{ $labels.learner }} is {{ $value | humanizeDuration }} behind. Start it if it is down. Otherwise
+            check its disk and processor, and the link between it and the leader.
       - alert: MartletLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}

@@ -25,7 +25,8 @@ extension ReadTransaction {
 
 extension Database {
     /// Checks the current version as `ReadTransaction.check` does. Also checks that every page is either in use or
-    /// free, never both, and that a stored freelist lists no page in use. Commits may run at the same time.
+    /// free, never both, that a stored freelist lists no page in use, and that the checksums have the sum that the meta
+    /// page names. Commits may run at the same time.
     /// - Throws: `.closed`.
     public func check(limit: Int = 100) throws(BoltError) -> [Problem] {
         let (read, free) = try read(named: "check", copiesOnly: false)
@@ -33,18 +34,20 @@ extension Database {
         var checker = Checker(read.version, limit: limit)
         checker.checkTree(read.version.meta.root)
         checker.checkFreePages(free)
+        checker.checkSum()
         return checker.problems
     }
 }
 
 /// Checks the consistency of one version of the database. Call `checkTree` with the root page, optionally call
-/// `checkFreePages`, and then read `problems`.
+/// `checkFreePages` and `checkSum`, and then read `problems`.
 struct Checker {
     private let version: DatabaseVersion
     private let limit: Int
     private(set) var problems: [Problem] = []
     private var reached: [Bool]
     private var reachedCount = 0
+    private var totals: ChecksumTotals = ChecksumTotals()
 
     /// The constraints that a page's ancestors put on it: the bounds of its keys, and its depth in the tree.
     private struct Place {
@@ -109,7 +112,9 @@ struct Checker {
     }
 
     private mutating func checkPageChecksum(_ page: Page) {
-        do throws(BoltError) { try version.verify(page.id, page.bytes) } catch { report(error, at: page.id) }
+        do throws(BoltError) { totals.add(try version.verify(page.id, page.bytes)) } catch {
+            report(error, at: page.id)
+        }
     }
 
     private mutating func checkBranch(_ page: Page, _ place: Place, nesting: Int) throws(BoltError) {
@@ -188,9 +193,17 @@ struct Checker {
         }
     }
 
+    /// Checks the sum of the checksums, unless another problem would explain a difference. Call it after
+    /// `checkFreePages`, which reads the stored freelist.
+    mutating func checkSum() {
+        guard problems.isEmpty, let mismatch = totals.mismatch(with: version.meta) else { return }
+        report(version.meta.page, mismatch)
+    }
+
     private mutating func checkStoredFreelist() throws(BoltError) {
         guard version.meta.freelist != Layout.noFreelist else { return }
-        let (run, stored) = try version.source.freelist(version.meta)
+        let (run, stored, checksum) = try version.source.freelist(version.meta)
+        totals.add(checksum)
         for page in stored where reached[Int(page)] { report(page, "in the stored freelist and in use") }
         for page in run.start..<run.start + UInt64(run.count) {
             if reached[Int(page)] { report(page, "part of the stored freelist and in use") }

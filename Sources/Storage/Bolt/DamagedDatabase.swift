@@ -97,6 +97,46 @@ package final class DamagedDatabase {
         }
     }
 
+    /// Whether every page of the version that is being read seems intact, but their checksums do not have the sum that
+    /// its meta page names. Any item may then be missing or outdated, although ``read(_:into:)`` reports no gap.
+    /// - Complexity: O(bytes in use).
+    package func hasMixedPages() throws(BoltError) -> Bool {
+        let meta: Meta = loader.version.meta
+        guard meta.addition?.checksumSum != nil else { return false }
+        var totals: ChecksumTotals = ChecksumTotals()
+        var reached: PageSet = PageSet()
+        var waiting: [UInt64] = meta.freelist == Layout.noFreelist ? [meta.root] : [meta.root, meta.freelist]
+        do throws(BoltError) {
+            while let id = waiting.popLast() {
+                let bytes: [UInt8] = try loader.load(id)
+                guard reached.insert(id) else { return true }
+                try withBytes(bytes) { (bytes) throws(BoltError) in
+                    totals.add(try loader.version.verify(id, bytes))
+                    guard id != meta.freelist else { return }
+                    waiting += try Self.references(in: try Page(bytes: bytes, id: id, source: loader.version.source))
+                }
+            }
+        } catch {
+            guard case .corrupted = error else { throw error }
+            return false
+        }
+        return totals.mismatch(with: meta) != nil
+    }
+
+    /// Returns the children of a branch, or the root pages of the buckets in a leaf.
+    private static func references(in page: Page) throws(BoltError) -> [UInt64] {
+        var pages: [UInt64] = []
+        for index in 0..<page.count {
+            if !page.isLeaf {
+                pages.append(try page.branchElement(index).child)
+            } else if case let element = try page.leafElement(index), element.isBucket {
+                let (header, inline) = try BucketHeader.decode(page, element)
+                if inline == nil { pages.append(header.root) }
+            }
+        }
+        return pages
+    }
+
     // MARK: Trees
 
     private enum Content {

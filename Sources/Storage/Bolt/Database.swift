@@ -225,7 +225,8 @@ public final class Database: Sendable {
                 fileSize: state.space.fileSize, freePages: free.freeCount, pendingPages: free.pendingCount,
                 openReaders: state.readers.count, oldestReader: state.readers.oldest,
                 hasReclaimWork: !options.readOnly && options.vacuumBytes > 0 && state.failure == nil && !isDamaged
-                    && state.hasVacuumWork(pageSize: pageSize))
+                    && state.hasVacuumWork(pageSize: pageSize),
+                pagesWithoutChecksum: state.space.totals.pagesWithoutTrailer)
         }
     }
 

@@ -48,10 +48,10 @@ extension Database {
         var reachable = Reachability(of: DatabaseVersion(source: source, meta: meta))
         reachable.reader = reader
         reachable.requestsPages = size > options.cacheBytes
-        let (free, isChecksummed) =
+        let free: Freelist =
             options.opensWithoutLock
-            ? (Freelist(), false) : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
-        var space = WriterSpace(free: free, fileSize: size, isChecksummed: isChecksummed)
+            ? Freelist() : try freePages(&reachable, source, meta: meta, older: older, fileSize: size)
+        var space = WriterSpace(free: free, fileSize: size, totals: reachable.totals)
         // Count all free pages as newly freed, so that the next commits shrink the file if it is too long. The previous
         // process may have exited before shrinking it, or may never shrink files.
         space.vacuum.released(free.freeCount)
@@ -134,19 +134,21 @@ extension Database {
 
     /// Returns the bytes of a new database: two meta pages, and an empty leaf as the root bucket.
     private static func emptyDatabase(pageSize: Int) -> [UInt8] {
-        var bytes = [UInt8](repeating: 0, count: 3 * pageSize)
-        for page in 0..<2 {
-            let meta = Meta(
-                pageSize: pageSize, root: 2, pageCount: 3, transactionID: UInt64(page),
-                addition: MetaAddition(isChecksummed: true, pagesInUse: 3))
-            let encoded = meta.encoded(page: UInt64(page))
-            assert((try? Meta.decode(encoded, file: "")) == meta, "the new file could not be opened")
-            bytes.replaceSubrange(page * pageSize..<page * pageSize + encoded.count, with: encoded)
-        }
         let leaf = PageChunk(capacity: pageSize)
         let writer = leaf.writer(at: 0, count: pageSize)
         writer.header(2, flags: Layout.leafFlag, count: 0, pageSize: pageSize)
         writer.finish(from: Layout.pageHeader)
+        var totals: ChecksumTotals = ChecksumTotals()
+        totals.add(PageChecksum(value: writer.bytes.storedChecksum, isStored: true))
+        var bytes = [UInt8](repeating: 0, count: 3 * pageSize)
+        for page in 0..<2 {
+            let meta = Meta(
+                pageSize: pageSize, root: 2, pageCount: 3, transactionID: UInt64(page),
+                addition: MetaAddition(totals, pagesInUse: 3))
+            let encoded = meta.encoded(page: UInt64(page))
+            assert((try? Meta.decode(encoded, file: "")) == meta, "the new file could not be opened")
+            bytes.replaceSubrange(page * pageSize..<page * pageSize + encoded.count, with: encoded)
+        }
         bytes.replaceSubrange(2 * pageSize..<3 * pageSize, with: leaf.bytes(at: 0, count: pageSize).array)
         return bytes
     }
@@ -155,24 +157,26 @@ extension Database {
     /// older meta page reaches count as freed by the newest transaction. They are not reused yet, so the older version
     /// stays readable until its meta page is replaced.
     ///
-    /// The walk reads every page in use and verifies its checksum: each start checks the whole file.
+    /// The walk reads every page in use and verifies its checksum, and then the sum of the checksums: each start
+    /// checks the whole file.
     private static func freePages(
         _ reachable: inout Reachability, _ source: PageSource, meta: Meta, older: Meta?, fileSize: Int64
-    ) throws(BoltError) -> (free: Freelist, isChecksummed: Bool) {
+    ) throws(BoltError) -> Freelist {
         try reachable.walk()
-        let isChecksummed = reachable.pageWithoutChecksum == nil
         if meta.freelist != Layout.noFreelist {
-            let (run, stored) = try source.freelist(meta)
+            let (run, stored, checksum) = try source.freelist(meta)
             for page in stored where reachable.contains(page) {
                 throw source.corrupted(meta.freelist, "the freelist holds page \(page), which is in use")
             }
             try reachable.insert(run)
+            reachable.add(checksum, of: run.start)
         }
         if let addition = meta.addition, addition.pagesInUse != UInt64(reachable.count) + Layout.firstPage {
             throw source.corrupted(
                 meta.page,
                 "\(addition.pagesInUse) pages should be in use, but \(reachable.count + Int(Layout.firstPage)) are")
         }
+        if let mismatch = reachable.totals.mismatch(with: meta) { throw source.corrupted(meta.page, mismatch) }
         var free = Freelist()
         var pending: [PageRun] = []
         let old = previousPages(source, newest: reachable, older: older, fileSize: fileSize)
@@ -187,7 +191,7 @@ extension Database {
         precondition(
             UInt64(free.freeCount + free.pendingCount + reachable.count) + Layout.firstPage == meta.pageCount,
             "every page is free, pending or in use")
-        return (free, isChecksummed)
+        return free
     }
 
     /// Collects the pages that only the older of the two meta pages leads to. An interrupted writer may have reused
@@ -204,8 +208,9 @@ extension Database {
 }
 
 extension PageSource {
-    /// Reads the stored freelist. Returns the pages that the list occupies, and the page ids that it contains.
-    func freelist(_ meta: Meta) throws(BoltError) -> (run: PageRun, pages: [UInt64]) {
+    /// Reads the stored freelist. Returns the pages that the list occupies, the page ids that it contains, and its
+    /// checksum.
+    func freelist(_ meta: Meta) throws(BoltError) -> (run: PageRun, pages: [UInt64], checksum: PageChecksum) {
         let bytes = try span(meta.freelist, pageCount: meta.pageCount)
         guard bytes.u16(at: 8) == Layout.freelistFlag else {
             throw corrupted(meta.freelist, "flags \(hex(UInt64(bytes.u16(at: 8)))), expected a freelist (0x10) page")
@@ -216,10 +221,7 @@ extension PageSource {
             count = bytes.u64(at: start)
             start += 8
         }
-        if case .broken(let expected, let found) = bytes.checksumState {
-            throw corrupted(
-                meta.freelist, "checksum of the page: expected \(hex(expected)), found \(hex(found))")
-        }
+        let checksum: PageChecksum = try DatabaseVersion(source: self, meta: meta).verify(meta.freelist, bytes)
         guard count <= UInt64(bytes.count - start) / 8 else {
             throw corrupted(meta.freelist, "\(count) page ids do not fit in \(bytes.count) bytes")
         }
@@ -232,6 +234,6 @@ extension PageSource {
             }
             pages.append(page)
         }
-        return (PageRun(start: meta.freelist, count: bytes.count / pageSize), pages)
+        return (PageRun(start: meta.freelist, count: bytes.count / pageSize), pages, checksum)
     }
 }

@@ -73,7 +73,7 @@ public final class HotBackup: Sendable {
     /// Verifies all unverified pages that begin before the end of `part`. Pages that lie inside the part are checked in
     /// `bytes`, and the others are read from the file.
     private func verifyPages(through part: Range<Int>, _ bytes: PageBytes) throws(BoltError) {
-        let loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
+        var loader: PageLoader = PageLoader(version: transaction.version) { (offset, count) throws(BoltError) in
             let read: [UInt8] = try onDisk { () throws(DiskError) in
                 try self.transaction.database.file.read(at: offset, count: count)
             }
@@ -81,6 +81,7 @@ public final class HotBackup: Sendable {
             try self.checkStillOpen()
             return read
         }
+        loader.checkPinned = checkStillOpen
         try unverified.withLock { (id) throws(BoltError) in
             while case let start = Int(id) * pageSize, start < part.upperBound {
                 if unused.contains(id) {
@@ -102,7 +103,7 @@ public final class HotBackup: Sendable {
         let length: Int = try version.source.length(
             of: id, header: bytes.slice(offset, pageSize), pageCount: version.meta.pageCount)
         guard offset + length * pageSize <= bytes.count else { return nil }
-        try version.verify(id, bytes.slice(offset, length * pageSize))
+        try version.verify(id, bytes.slice(offset, length * pageSize), checkPinned: checkStillOpen)
         return length
     }
 

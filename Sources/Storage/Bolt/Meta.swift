@@ -56,7 +56,7 @@ struct Meta: Equatable, Sendable {
             let start = bytes.count
             put(MetaAddition.magic)
             put(transactionID)
-            put(UInt64(addition.isChecksummed ? 1 : 0))
+            put(addition.flagsAndSum)
             put(addition.pagesInUse)
             put(fnv1a(bytes[start...]))
             assert(bytes.count == Meta.readCount, "the addition is read whole")
@@ -95,8 +95,7 @@ struct Meta: Equatable, Sendable {
             get(72, as: UInt64.self) == meta.transactionID,
             get(96, as: UInt64.self) == fnv1a(page[Layout.pageHeader + 64..<Layout.pageHeader + 96])
         {
-            meta.addition = MetaAddition(
-                isChecksummed: get(80, as: UInt64.self) & 1 != 0, pagesInUse: get(88, as: UInt64.self))
+            meta.addition = MetaAddition(flagsAndSum: get(80, as: UInt64.self), pagesInUse: get(88, as: UInt64.self))
         }
         return meta
     }
@@ -160,9 +159,31 @@ struct MetaAddition: Equatable, Sendable {
     /// `MartletM` in ASCII, read as a little-endian number.
     static let magic: UInt64 = 0x4D74_656C_7472_614D
     static let byteCount = 40
+    private static let checksummedFlag: UInt64 = 1
+    private static let sumFlag: UInt64 = 2
 
     /// Whether every page that the version reaches has a checksum. If so, a page without a checksum is damaged.
-    var isChecksummed: Bool
+    let isChecksummed: Bool
+    /// The sum of the checksums of the version's pages; see `ChecksumTotals`. It is nil if the writer has stored none.
+    let checksumSum: UInt64?
     /// The number of pages that the version reaches, including the meta pages and the stored freelist.
-    var pagesInUse: UInt64
+    let pagesInUse: UInt64
+
+    init(_ totals: ChecksumTotals, pagesInUse: UInt64) {
+        isChecksummed = totals.pagesWithoutTrailer == 0
+        checksumSum = totals.sum
+        self.pagesInUse = pagesInUse
+    }
+
+    fileprivate init(flagsAndSum: UInt64, pagesInUse: UInt64) {
+        isChecksummed = flagsAndSum & Self.checksummedFlag != 0
+        checksumSum = flagsAndSum & Self.sumFlag != 0 ? flagsAndSum >> 8 : nil
+        self.pagesInUse = pagesInUse
+    }
+
+    /// The word that holds the flags in its lowest byte, and the sum in the others. A writer that knows no sum
+    /// overwrites the whole word, so it never leaves an outdated sum behind.
+    fileprivate var flagsAndSum: UInt64 {
+        (isChecksummed ? Self.checksummedFlag : 0) | (checksumSum.map { $0 << 8 | Self.sumFlag } ?? 0)
+    }
 }

@@ -66,6 +66,8 @@ public struct Statistics: Equatable, Sendable {
     /// Whether there are pages to move or the file can be truncated. A commit does some of this work even if it changes
     /// nothing else.
     public var hasReclaimWork = false
+    /// The number of pages in use that store no checksum, because bbolt wrote them. Overflow pages do not count.
+    public var pagesWithoutChecksum: Int = 0
 }
 
 /// The work that one commit has done, as returned by `WriteTransaction.commit()`.

@@ -165,7 +165,7 @@ func withBytes<R>(raw span: RawSpan, _ body: (PageBytes) throws(BoltError) -> R)
 }
 
 /// The memory mapping of a database file. All transactions of the file read their pages through it, and share its
-/// record of verified pages and of damage.
+/// record of checksums, of verified pages and of damage.
 ///
 /// SAFETY: its properties are constant or atomic; the mapping is read-only memory at a fixed address, and callers read
 /// only pages below the high-water mark of a committed version, which lie inside the file.
@@ -178,6 +178,7 @@ final class PageSource: @unchecked Sendable {
     /// The size of the reserved address space, in pages.
     private let pageCapacity: Int
     let verified: VerifiedPages
+    let checksums: KnownChecksums = KnownChecksums()
     /// The first damage that a reader or the writer has found in the file since it was opened.
     let damage: Mutex<BoltError?> = Mutex(nil)
 

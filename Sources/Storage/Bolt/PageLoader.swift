@@ -4,7 +4,14 @@ internal import Platform
 /// then causes an error, whereas an access to the mapping would kill the process.
 struct PageLoader {
     let version: DatabaseVersion
+    /// Throws if the version's pages may have been reused. The default suits a caller beside which no commit runs.
+    var checkPinned: () throws(BoltError) -> Void = { () throws(BoltError) in }
     let read: (_ offset: Int64, _ count: Int) throws(BoltError) -> [UInt8]
+
+    init(version: DatabaseVersion, read: @escaping (_ offset: Int64, _ count: Int) throws(BoltError) -> [UInt8]) {
+        self.version = version
+        self.read = read
+    }
 
     /// Reads page `id` with its overflow pages, and verifies its checksum.
     /// - Throws: `.corrupted` if the page is damaged or the read fails with an I/O error.
@@ -16,7 +23,8 @@ struct PageLoader {
             try source.length(of: id, header: header, pageCount: pageCount)
         }
         if length > 1 { bytes = try unverified(id, pages: length) }
-        try withBytes(bytes) { (bytes) throws(BoltError) in _ = try version.verify(id, bytes) }
+        try withBytes(bytes) { (bytes) throws(BoltError) in _ = try version.verify(id, bytes, checkPinned: checkPinned)
+        }
         return bytes
     }
 

@@ -1,15 +1,15 @@
 /// Walks a version from its root bucket and collects every page in use, nested buckets included.
 ///
 /// The walk checks what a writer relies on: pages inside the file, each reached once, element bounds, depth, and the
-/// checksums. `check()` also verifies the order of keys.
+/// checksums, which it records in the file's `KnownChecksums`. `check()` also verifies the order of keys.
 struct Reachability {
     private var pages = PageSet()
     private let version: DatabaseVersion
     /// The pages that the walk of another version has reached. Pages are immutable, so this walk skips a subtree whose
     /// root is among them.
     private let known: PageSet
-    /// The first page without a checksum that the walk has found, if any.
-    private(set) var pageWithoutChecksum: UInt64?
+    /// The totals over the checksums of the reached pages.
+    private(set) var totals: ChecksumTotals = ChecksumTotals()
     var reader: (any OpenScanObserver)?
     /// Whether the walk explicitly requests all children of a branch from the disk. A page fault triggers a large
     /// read-ahead, which is wasted if those pages are evicted again before the walk reaches them.
@@ -35,6 +35,12 @@ struct Reachability {
         }
     }
 
+    /// Records the verified checksum of a reached page.
+    mutating func add(_ checksum: PageChecksum, of page: UInt64) {
+        totals.add(checksum)
+        version.source.checksums.record(checksum.value, of: page)
+    }
+
     /// Walks the whole version.
     /// - Complexity: O(bytes of the pages in use).
     mutating func walk() throws(BoltError) {
@@ -50,7 +56,7 @@ struct Reachability {
         let page = try version.unverifiedPage(id)
         guard depth < Layout.maxDepth else { throw page.corrupted("deeper than \(Layout.maxDepth) levels") }
         try insert(PageRun(start: id, count: page.overflow + 1))
-        if try !version.verify(id, page.bytes) { pageWithoutChecksum = pageWithoutChecksum ?? id }
+        add(try version.verify(id, page.bytes), of: id)
         if page.isLeaf {
             try walkLeaf(page, in: place, depth: depth)
         } else {

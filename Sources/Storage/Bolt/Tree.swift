@@ -66,7 +66,7 @@ final class Tree {
     func node(_ child: Child) throws(BoltError) -> Child {
         guard case .page(let id) = child else { return child }
         let page = try pages.page(id)
-        try pages.base.verify(id, page.bytes)
+        try pages.verify(page)
         let node: Child = page.isLeaf ? .leaf(try Leaf(page)) : .branch(try Branch(page))
         pages.free(id, count: page.overflow + 1)
         return node

@@ -25,7 +25,7 @@ extension Tree {
         guard depth < Layout.maxDepth else { throw deeper(than: id) }
         let page = try pages.page(id)
         // Verify the page first: a damaged child id would free a page that is still in use.
-        try pages.base.verify(id, page.bytes)
+        try pages.verify(page)
         for index in 0..<page.count {
             if page.isLeaf {
                 let element = try page.leafElement(index)

@@ -1,6 +1,8 @@
 /// The limits and the progress of one commit's work on shrinking the file. A walk over all trees that moves pages away
-/// from the file's end is spread over many such steps; see `Vacuum`.
+/// from the file's end is spread over many such steps; see `Vacuum`. The backfill uses the same walk.
 struct VacuumStep {
+    /// Whether this step rewrites the pages that store no checksum, instead of shrinking the file.
+    private(set) var isBackfill: Bool = false
     /// The first page id that is too close to the end of the file. Pages from this id on are moved to lower free pages.
     let cutoff: UInt64
     private let byteLimit: Int
@@ -25,6 +27,13 @@ struct VacuumStep {
         self.cutoff = cutoff
         self.byteLimit = byteLimit
         self.visitLimit = visitLimit
+    }
+
+    /// Returns a step of the backfill. It moves no page for the sake of its location.
+    static func backfill(byteLimit: Int, visitLimit: Int) -> VacuumStep {
+        var step: VacuumStep = VacuumStep(cutoff: .max, byteLimit: byteLimit, visitLimit: visitLimit)
+        step.isBackfill = true
+        return step
     }
 
     /// Whether this commit has moved as many bytes, or visited as many pages, as it may.
@@ -65,12 +74,15 @@ extension Tree {
             step.visits += 1
             if page.isLeaf {
                 try noteBuckets(in: LeafView(page), &step)
+                if step.isBackfill { return try backfilled(page, &step) }
                 return id >= step.cutoff ? try moved(page, &step) : child
             }
             var branch = try vacuumBranch(BranchView(page), from: start, &step, depth: depth)
             // Loading the branch into memory is enough to move it: the commit writes in-memory nodes to the lowest free
             // pages.
-            if id >= step.cutoff, branch.node == nil, pages.space.free.hasPage(below: id) {
+            let moves: Bool =
+                step.isBackfill ? !page.bytes.hasTrailer : id >= step.cutoff && pages.space.free.hasPage(below: id)
+            if moves, branch.node == nil {
                 step.bytes += pages.pageSize
                 step.pagesMoved += 1
                 return .branch(try branch.makeNode(in: self))
@@ -114,28 +126,38 @@ extension Tree {
     private func moved(_ page: Page, _ step: inout VacuumStep) throws(BoltError) -> Child {
         let count = page.overflow + 1
         guard pages.space.free.hasPage(below: page.id) else { return .page(page.id) }
-        // Verify the page before copying it, so that damaged bytes never get a valid checksum. A page without a
-        // checksum is loaded into memory instead, and gets one when the commit writes it.
-        guard try pages.base.verify(page.id, page.bytes) else { return try node(.page(page.id)) }
+        // A page that bbolt has filled too far for a checksum is loaded into memory, and the commit lays it out anew.
+        guard page.bytes.hasRoomForTrailer else { return try node(.page(page.id)) }
         guard let (id, writer) = pages.allocate(count, below: page.id) else {
             step.pagesBlocked += count
             return .page(page.id)
         }
         if id >= step.cutoff { step.pagesBlocked += count }
         assert(id + UInt64(count) <= page.id, "the page moves towards the end of the file")
-        writer.put(page.bytes, at: 0)
-        writer.put(id, at: 0)
-        writer.writeChecksum()
-        pages.free(page.id, count: count)
         step.bytes += count * pages.pageSize
         step.pagesMoved += count
-        return .page(id)
+        return try copy(page, to: (id, writer))
+    }
+
+    /// Copies a leaf page to newly allocated pages of the same length, gives the copy a checksum, and frees the leaf.
+    /// - Throws: `.corrupted` if the leaf's checksum is wrong: damage must not be rewritten under a valid checksum.
+    func copy(_ leaf: Page, to target: (page: UInt64, writer: PageWriter)) throws(BoltError) -> Child {
+        try pages.verify(leaf)
+        target.writer.put(leaf.bytes, at: 0)
+        target.writer.put(target.page, at: 0)
+        target.writer.writeChecksum()
+        pages.free(leaf.id, count: leaf.overflow + 1)
+        return .page(target.page)
     }
 
     // MARK: Half-empty leaves
 
     /// Joins up to eight leaves from `index` on into one node if that saves a quarter of their pages.
+    ///
+    /// The backfill joins leaves only if the first has no room for a checksum, and then for any saving. Such a leaf
+    /// would otherwise grow by a page, and a file that consists of them would double.
     private func joinLeaves(_ branch: inout BranchView, at index: Int, _ step: inout VacuumStep) throws(BoltError) {
+        if step.isBackfill, try !isTooFullForTrailer(branch.child(index)) { return }
         var leaves: [LeafView] = []
         var used = 0
         var bytes = 0
@@ -148,7 +170,7 @@ extension Tree {
         }
         let count = leaves.count
         // The total size alone rules out most merges of leaves, without a look at their items.
-        guard count > 1, bytes * 4 <= used * pages.usablePageBytes * 3 else { return }
+        guard count > 1, step.isBackfill || bytes * 4 <= used * pages.usablePageBytes * 3 else { return }
         var sizes: [Int] = []
         for leaf in leaves {
             for position in 0..<leaf.count {
@@ -159,7 +181,7 @@ extension Tree {
         // Count the merged leaf's pages exactly. With an estimate, a merge might save nothing and still free pages.
         // That would trigger another attempt to shrink the file, which would repeat the merge.
         let needed = max(1, pagesNeeded(forItems: sizes))
-        guard needed * 4 <= used * 3 else { return }
+        guard step.isBackfill ? needed < used : needed * 4 <= used * 3 else { return }
         let branch = try branch.makeNode(in: self)
         let joined = try node(branch.items[index].child)
         guard case .leaf(let left) = joined else { return }

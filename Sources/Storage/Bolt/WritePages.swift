@@ -100,6 +100,19 @@ final class WritePages {
         }
     }
 
+    /// Verifies the checksum of a page that `page` has returned, unless this transaction has laid it out itself.
+    func verify(_ page: Page) throws(BoltError) {
+        if slotOfPage[page.id] == nil { try base.verify(page.id, page.bytes) }
+    }
+
+    /// Takes the checksums of the freed pages out of `space.totals`. Call it once, when all changes are laid out.
+    ///
+    /// This verifies each freed page a second time. Its items have been copied from the mapped file since the first
+    /// verification, and damage in between must not get a valid checksum either.
+    func subtractFreedPages() throws(BoltError) {
+        for run in freed { space.totals.remove(try base.verify(run.start, source.bytes(run.start, pages: run.count))) }
+    }
+
     /// Allocates `count` consecutive pages, and the memory to lay them out in.
     /// - Throws: `.full` if the pages would lie beyond the reserved address space.
     func allocate(_ count: Int) throws(BoltError) -> (page: UInt64, writer: PageWriter) {
@@ -204,7 +217,8 @@ final class WritePages {
     }
 
     /// Calls `body` for each stretch of consecutive pages that can be written with one call, in page order. A stretch's
-    /// memory is valid only during that call of `body`.
+    /// memory is valid only during that call of `body`. Call it once: it also adds the pages' checksums to
+    /// `space.totals`, and records them as the pages' known checksums.
     func forEachStretch(
         _ body: (_ chunk: PageChunk, _ offset: Int, _ count: Int, _ position: Int64) throws(BoltError) -> Void
     ) throws(BoltError) {
@@ -223,6 +237,7 @@ final class WritePages {
                 index += 1
             }
             if case .laidOut(let chunk, let offset) = first.content {
+                addChecksums(of: live[start..<index], in: chunks[chunk].bytes(at: offset, count: length))
                 try body(chunks[chunk], offset, length, position)
                 continue
             }
@@ -234,7 +249,18 @@ final class WritePages {
                     at: Int(slot.page - first.page) * pageSize, count: slot.pages * pageSize)
                 try layOut(items, of: run, as: slot.page, writer)
             }
+            addChecksums(of: live[start..<index], in: chunk.bytes(at: 0, count: length))
             try body(chunk, 0, length, position)
+        }
+    }
+
+    private func addChecksums(of stretch: ArraySlice<Slot>, in bytes: PageBytes) {
+        var offset: Int = 0
+        for slot in stretch {
+            let checksum: UInt64 = bytes.slice(offset, slot.pages * pageSize).storedChecksum
+            space.totals.add(PageChecksum(value: checksum, isStored: true))
+            source.checksums.record(checksum, of: slot.page)
+            offset += slot.pages * pageSize
         }
     }
 

@@ -22,6 +22,8 @@ public final class WriteTransaction {
     private let reclaimable: ReclaimableSpace
     /// The number of bytes written since the last sync.
     private var unsyncedBytes = 0
+    /// The bytes of pages that store no checksum which the commit is to rewrite, in addition to its changes.
+    package var backfillBytes: Int = 0
     /// The bucket that contains all others; it has no values itself.
     public let rootBucket: WritableBucket
 
@@ -106,7 +108,8 @@ public final class WriteTransaction {
     }
 
     /// Makes the changes durable and then visible. It writes the new pages, syncs, writes the meta page and syncs
-    /// again. A transaction without changes writes nothing and creates no version, unless there are pages to move.
+    /// again. A transaction without changes writes nothing and creates no version, unless there are pages to move or
+    /// to backfill.
     ///
     /// If this throws, the changes are discarded. After an error in or after the first sync, the content of the disk is
     /// unknown, and no write transaction can begin until the file is opened again. A write that fails because the disk
@@ -121,13 +124,16 @@ public final class WriteTransaction {
         var isUnknown = false
         do throws(BoltError) {
             try vacuum(&statistics)
-            guard let meta = try newMeta() else {
+            try backfill()
+            guard var meta = try newMeta() else {
                 statistics.transactionID = pages.base.meta.transactionID
                 cutFile(shortest: database.shortestLength, &statistics)
                 end(committed: pages.space, failure: nil)
                 return statistics
             }
+            try pages.subtractFreedPages()
             try writePages(&statistics, &isUnknown)
+            meta.addition = MetaAddition(pages.space.totals, pagesInUse: pages.pagesInUse)
             isUnknown = true
             try sync()
             do throws(BoltError) { try write(meta, &statistics) } catch {
@@ -167,15 +173,25 @@ public final class WriteTransaction {
         statistics.pagesMoved = step.pagesMoved
     }
 
-    /// Lays out all changed pages and returns the new version's meta page, or nil if nothing changed.
+    /// Rewrites about `backfillBytes` of the pages that store no checksum.
+    private func backfill() throws(BoltError) {
+        guard database.damage == nil, pages.isBackfillDue(bytes: backfillBytes) else { return }
+        var step: VacuumStep = .backfill(byteLimit: backfillBytes, visitLimit: database.options.vacuumVisits)
+        pages.space.backfillPosition = try rootBucket.vacuum(from: pages.space.backfillPosition[...], &step) ?? []
+    }
+
+    /// Lays out all changed pages and returns the new version's meta page, or nil if nothing changed. The caller sets
+    /// the page's `addition` once the checksums of the written pages are known.
     private func newMeta() throws(BoltError) -> Meta? {
         let hasChanges = try rootBucket.write() != nil
         var meta = pages.base.meta
         let vacuums = database.options.vacuumBytes > 0
         let cuts = vacuums && pages.cutFreeTail(minimum: hasChanges ? 1 : Vacuum.worthCutting)
-        guard hasChanges || cuts || (vacuums && isWorthAVersion) else { return nil }
+        // A stored freelist belongs to no tree, so the backfill's walk does not reach it. Any new version replaces it.
+        let backfillsFreelist: Bool = meta.freelist != Layout.noFreelist && pages.isBackfillDue(bytes: backfillBytes)
+        guard hasChanges || cuts || backfillsFreelist || (vacuums && isWorthAVersion) else { return nil }
         if meta.freelist != Layout.noFreelist {
-            let (run, _) = try database.source.freelist(meta)
+            let run: PageRun = try database.source.freelist(meta).run
             pages.free(run.start, count: run.count)
         }
         meta.transactionID += 1
@@ -184,7 +200,6 @@ public final class WriteTransaction {
         precondition(!pages.space.free.isFree(meta.root), "the next transaction would overwrite the root page")
         meta.freelist = database.options.persistFreelist ? try pages.writeFreelist() : Layout.noFreelist
         meta.pageCount = pages.pageCount
-        meta.addition = MetaAddition(isChecksummed: pages.space.isChecksummed, pagesInUse: pages.pagesInUse)
         return meta
     }
 

@@ -6,14 +6,16 @@ struct WriterSpace: Sendable {
     /// The page buffers that the next transaction can reuse.
     var chunks: [PageChunk] = []
 
-    /// Whether every page that the version reaches has a checksum.
-    var isChecksummed: Bool
+    /// The totals over the checksums of the pages that the version uses.
+    var totals: ChecksumTotals
     var vacuum = Vacuum()
+    /// The position at which the backfill resumes, in the form of `Vacuum.position`.
+    var backfillPosition: [[UInt8]] = []
 
-    init(free: Freelist, fileSize: Int64, isChecksummed: Bool) {
+    init(free: Freelist, fileSize: Int64, totals: ChecksumTotals) {
         self.free = free
         self.fileSize = fileSize
-        self.isChecksummed = isChecksummed
+        self.totals = totals
     }
 
     /// Frees the pages that the transactions up to `transactionID` stopped using.

@@ -34,8 +34,8 @@ import Testing
             ff ff ff ff ff ff ff ff 04 00 00 00 00 00 00 00
             02 00 00 00 00 00 00 00 e6 7d 87 1f 1d 80 59 c7
             4d 61 72 74 6c 65 74 4d 02 00 00 00 00 00 00 00
-            01 00 00 00 00 00 00 00 03 00 00 00 00 00 00 00
-            7d 4a 0e 52 3c ff 81 97
+            03 3f f1 e9 f2 db 1c 19 03 00 00 00 00 00 00 00
+            d4 ca 4e 78 f6 c4 45 a0
             """)
         #expect(Hex.text(file[0..<meta.count]) == Hex.text(meta))
     }

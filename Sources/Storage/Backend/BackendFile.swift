@@ -160,11 +160,16 @@ public final class BackendFile: Sendable {
     ///
     /// If the file is damaged, the removals of a compaction are skipped, because old rows are the most likely to lie in
     /// the damaged page. The file then keeps all of its history, and records the compaction as scheduled but not
-    /// finished.
-    func commit(_ changes: BackendChanges, headroom: Int = 0) throws(BackendError) -> CommitResult {
+    /// finished. On a full disk the backfill is left out, because the changes alone may fit.
+    func commit(_ changes: BackendChanges, headroom: Int, backfillBytes: Int) throws(BackendError) -> CommitResult {
         try load(changes.removedRows)
         let wasDamaged: Bool = database.damage != nil
-        do { try write(changes, headroom: headroom, compacts: !wasDamaged) { _ in .all } } catch {
+        do {
+            try write(changes, headroom: headroom, backfillBytes: backfillBytes, compacts: !wasDamaged) { _ in .all }
+        } catch {
+            if case .noSpace = error, backfillBytes > 0 {
+                return try commit(changes, headroom: headroom, backfillBytes: 0)
+            }
             guard case .damaged = error, !wasDamaged else { throw error }
             try write(changes, headroom: headroom, compacts: false) { _ in .all }
         }
@@ -196,9 +201,11 @@ public final class BackendFile: Sendable {
     /// Writes the changes that lie within each bucket's `extent` as one transaction.
     /// - Parameters:
     ///   - headroom: the free bytes that the file keeps when it shrinks; see ``BufferedBackend/headroom``.
+    ///   - backfillBytes: the bytes of pages without a checksum that are rewritten in addition.
     ///   - compacts: whether the rows that a compaction has removed are also deleted from, or left out of, the file.
     func write(
-        _ changes: BackendChanges, headroom: Int = 0, compacts: Bool = true, within extent: (BackendBucket) -> Extent
+        _ changes: BackendChanges, headroom: Int = 0, backfillBytes: Int = 0, compacts: Bool = true,
+        within extent: (BackendBucket) -> Extent
     ) throws(BackendError) {
         precondition(changes.tables[BackendBucket.key.rawValue].isEmpty, "changes of bucket key would be lost")
         if let last = changes.removedRows.last, let first = changes.rows.rows.first {
@@ -207,6 +214,7 @@ public final class BackendFile: Sendable {
         do throws(BoltError) {
             let transaction = try database.beginWrite()
             transaction.setHeadroom(headroom)
+            transaction.backfillBytes = backfillBytes
             do throws(BoltError) {
                 if compacts, !changes.removedRows.isEmpty, extent(.key) != .nothing {
                     try transaction.deleteSorted(changes.removedRun, in: BackendBucket.key.nameBytes)
@@ -278,6 +286,6 @@ extension BackendChanges {
 extension CommitBatch {
     /// Writes the batch as one transaction. Blocks; call it on the backend's thread.
     public func write(to file: BackendFile) throws(BackendError) -> CommitResult {
-        try file.commit(changes, headroom: headroom)
+        try file.commit(changes, headroom: headroom, backfillBytes: backfillBytes)
     }
 }

@@ -72,6 +72,14 @@ extension BufferedBackend {
         }
     }
 
+    /// Appends the value of a row to `out`, like `appendRow`, but verifies the row's page even if that was done
+    /// recently. After an error the appended bytes are invalid.
+    /// - Returns: false when there is no such row.
+    package func appendVerifiedRow(_ revision: Revision, to out: inout [UInt8]) throws(BackendError) -> Bool {
+        guard buffered(revision) == nil else { return try appendRow(revision, to: &out) }
+        return try stored.appendVerifiedRow(revision, to: &out)
+    }
+
     /// Appends the slices that hold a buffered row's value to `pieces`, without a copy. The slices never change, so any
     /// thread may read them.
     /// - Returns: the length of the value, or nil if the row is in the file, or in the end of the buffer that is still

@@ -147,6 +147,8 @@ public final class BufferedBackend {
 
     /// Whether the next commits move pages towards the beginning of the file, or cut off its end.
     public var isReclaiming: Bool { stored.statistics.hasReclaimWork || headroom < frozenHeadroom }
+    /// The number of pages of the file that store no checksum because etcd wrote them, as of the last commit.
+    public var pagesWithoutChecksum: Int { stored.statistics.pagesWithoutChecksum }
     /// The value that `commits` will have once all changes so far are in the file. That commit happens even if the
     /// applied entries changed nothing, because they advanced the consistent index.
     public var nextCommit: Int { commits + (isCommitting ? 2 : 1) }
@@ -162,9 +164,11 @@ public final class BufferedBackend {
 
     /// Moves all changes so far into a batch for the next commit. Returns nil if there are no changes, a commit is
     /// running, or a revision is incomplete. O(1) for rows of `key`, O(n log n) for the rest.
-    public func freeze() -> CommitBatch? {
+    /// - Parameter backfillBytes: the bytes of pages without a checksum that the commit rewrites in addition. If there
+    ///   are any, a batch is made even without changes.
+    public func freeze(backfillBytes: Int = 0) -> CommitBatch? {
         precondition(!isChecksumming, "a commit would hold a part of an entry")
-        guard !isCommitting, !isInsideRevision, hasChanges else { return nil }
+        guard !isCommitting, !isInsideRevision, hasChanges || backfillBytes > 0 else { return nil }
         precondition(frozen.isEmpty && frozen.rows.isEmpty, "the batch before has not been written")
         precondition(frozenIndex <= consistentIndex, "the consistent index fell from \(frozenIndex)")
         if consistentIndex > .zero, consistentIndex != frozenIndex || !pending.isEmpty {
@@ -185,7 +189,7 @@ public final class BufferedBackend {
         isCommitting = true
         frozenIndex = consistentIndex
         frozenHeadroom = headroom
-        return CommitBatch(changes: frozen, headroom: headroom)
+        return CommitBatch(changes: frozen, headroom: headroom, backfillBytes: backfillBytes)
     }
 
     /// Makes reads use `version`, which must have the same content as the last commit, such as a defragmented copy.

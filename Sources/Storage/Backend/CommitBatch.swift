@@ -2,6 +2,8 @@
 public struct CommitBatch: Sendable {
     let changes: BackendChanges
     let headroom: Int
+    /// The bytes of pages without a checksum that the commit rewrites in addition.
+    let backfillBytes: Int
 
     /// The number of puts and deletes in the batch.
     public var operations: Int { changes.operations }
@@ -16,12 +18,15 @@ public struct BackendStatistics: Sendable, Equatable {
     public var sizeInUse: Int
     /// Whether the file can still be shrunk: each commit, even an empty one, moves pages or truncates the file.
     public var hasReclaimWork: Bool
+    /// The number of pages in use that store no checksum, because etcd wrote them.
+    public var pagesWithoutChecksum: Int
 
-    public init(size: Int, sizeInUse: Int, hasReclaimWork: Bool = false) {
+    public init(size: Int, sizeInUse: Int, hasReclaimWork: Bool = false, pagesWithoutChecksum: Int = 0) {
         assert(0 <= sizeInUse && sizeInUse <= size, "\(sizeInUse) bytes in use of \(size)")
         self.size = size
         self.sizeInUse = sizeInUse
         self.hasReclaimWork = hasReclaimWork
+        self.pagesWithoutChecksum = pagesWithoutChecksum
     }
 }
 

@@ -25,7 +25,8 @@ public struct StoredVersion: Sendable {
             self.buckets = buckets
             let figures = database.statistics
             statistics = BackendStatistics(
-                size: Int(figures.size), sizeInUse: Int(figures.bytesInUse), hasReclaimWork: figures.hasReclaimWork)
+                size: Int(figures.size), sizeInUse: Int(figures.bytesInUse), hasReclaimWork: figures.hasReclaimWork,
+                pagesWithoutChecksum: figures.pagesWithoutChecksum)
         } catch {
             throw BackendError(error)
         }
@@ -67,6 +68,18 @@ public struct StoredVersion: Sendable {
                 out.append(copying: value.bytes)
             }
             return found != nil
+        } catch {
+            throw BackendError(error)
+        }
+    }
+
+    /// Appends the value of a row of bucket `key` to `out`, and verifies its page even if that was done recently. After
+    /// an error the appended bytes are invalid.
+    /// - Returns: whether there is such a row.
+    func appendVerifiedRow(_ revision: Revision, to out: inout [UInt8]) throws(BackendError) -> Bool {
+        let key: InlineArray<17, UInt8> = RowKey.bytes(of: revision)
+        do throws(BoltError) {
+            return try rows.withVerifiedValue(for: key.span) { out.append(copying: $0.bytes) }
         } catch {
             throw BackendError(error)
         }

@@ -35,6 +35,8 @@ public struct CompareEvaluation: Sendable {
 
     private let request: [UInt8]
     private let revision: Revision
+    /// Whether the transaction may change keys.
+    private let isForWrite: Bool
     private var members: [Member] = []
     /// The indexes in `members` of the compares with a non-empty range, sorted by the range's start and by its end. A
     /// range without an end appears only in `byStart`.
@@ -56,6 +58,7 @@ public struct CompareEvaluation: Sendable {
     init?(_ txn: TxnCommand, in request: [UInt8], at revision: Revision) {
         self.request = request
         self.revision = revision
+        isForWrite = !txn.isReadOnly
         // The compares of all branches are included, because it is not yet known which branches will be chosen.
         members = txn.compares.indices.filter { !txn.compares[$0].rangeEnd.isEmpty }.map { Member($0, of: txn) }
         if members.isEmpty { return nil }
@@ -178,7 +181,7 @@ public struct CompareEvaluation: Sendable {
         let comparesValues = bounds[CompareBounds.valueIndex].activeCount > 0
         let comparesLeases = bounds[CompareBounds.leaseIndex].activeCount > 0
         if !visible.isNewest || comparesValues || comparesLeases && record.hasLease {
-            row = try store.readRow(visible.modified)
+            row = try store.readRow(visible.modified, forWrite: isForWrite)
             budget.read(store.scratch.count)
         }
         for i in bounds.indices where bounds[i].activeCount > 0 {

@@ -389,10 +389,15 @@ extension KeyValueStore {
 
     /// Copies the row of a revision that the index lists into `scratch`, and decodes it. The offsets in the result
     /// refer to `scratch`.
-    func readRow(_ revision: Revision) throws(StoreError) -> StoredKeyValue {
+    /// - Parameter forWrite: whether the row is written again or decides what is written. Its page is then verified
+    ///   even if that was done recently, because the result of the write would carry a valid checksum.
+    func readRow(_ revision: Revision, forWrite: Bool = false) throws(StoreError) -> StoredKeyValue {
         scratch.removeAll(keepingCapacity: true)
         do throws(BackendError) {
-            guard try backend.appendRow(revision, to: &scratch) else { throw .missingRow(revision) }
+            let isFound: Bool =
+                try forWrite
+                ? backend.appendVerifiedRow(revision, to: &scratch) : backend.appendRow(revision, to: &scratch)
+            guard isFound else { throw .missingRow(revision) }
         } catch {
             throw .backend(error)
         }

@@ -133,7 +133,8 @@ extension KeyValueStore {
                 if let outcome = evaluation?.outcome(of: number) {
                     holds = outcome
                 } else {
-                    holds = try evaluate(command.compares[number], in: bytes, at: revision)
+                    holds = try evaluate(
+                        command.compares[number], in: bytes, at: revision, forWrite: !command.isReadOnly)
                 }
             }
             path.succeeded[index] = holds
@@ -157,8 +158,8 @@ extension KeyValueStore {
             guard let record = index.record(of: bytes.span.bytes.extracting(put.key)), !record.isTombstone else {
                 throw .rejected(.keyNotFound)
             }
-            // Look up the row now, so that a damaged row fails the transaction before its first change.
-            _ = try size(ofRow: record.modified)
+            // Read the row now, so that a damaged row fails the transaction before its first change.
+            _ = try readRow(record.modified, forWrite: true)
         }
         if put.lease != 0, leases[LeaseID(put.lease)] == nil { throw .rejected(.leaseNotFound) }
     }
@@ -246,8 +247,9 @@ struct TxnExecution {
 
 extension KeyValueStore {
     /// Whether a compare of a single key holds at `revision`.
+    /// - Parameter forWrite: whether the compare's transaction may change keys.
     private func evaluate(
-        _ compare: CompareCommand, in bytes: [UInt8], at revision: Revision
+        _ compare: CompareCommand, in bytes: [UInt8], at revision: Revision, forWrite: @autoclosure () -> Bool
     ) throws(StoreError) -> Bool {
         assert(compare.rangeEnd.isEmpty, "a compare of a range is evaluated for its first key")
         guard let record = index.record(of: bytes.span.bytes.extracting(compare.key)),
@@ -262,7 +264,7 @@ extension KeyValueStore {
         case .unknown: return compare.result.holds(0)
         case .version, .createRevision, .lease, .value: break
         }
-        let row = try readRow(visible.modified)
+        let row = try readRow(visible.modified, forWrite: forWrite())
         switch compare.target {
         case .version: return compare.result.holds(row.version, compare.givenNumber)
         case .createRevision: return compare.result.holds(row.createRevision, compare.givenNumber)

@@ -68,7 +68,7 @@ extension KeyValueStore {
             return previous
         }
         // The key is absent only if the same transaction has deleted it. Its value and lease then count as empty.
-        let stored = try previous.map { (previous) throws(StoreError) in try readRow(previous) }
+        let stored = try previous.map { (previous) throws(StoreError) in try readRow(previous, forWrite: true) }
         let lease = command.ignoresLease ? stored?.lease ?? 0 : command.lease
         if command.ignoresValue {
             let value = stored.map { Array(scratch[$0.value]) } ?? []

@@ -158,6 +158,20 @@ import Testing
         #expect(cluster[0].core.revision == revision + 1)
     }
 
+    /// The other members apply the put, so the member that cannot must stop serving.
+    @Test func aPutThatKeepsARecentlyReadValueCopiesNoDamage() throws {
+        let cluster = try filled(members: 3) { $0.scrubInterval = nil }
+        let leader = try #require(cluster.leader)
+        let sick = (leader + 1) % 3
+        #expect(try get(40, at: sick, cluster) == .success(value(40)))
+        try damage(40, at: sick, cluster)
+        var request = Etcdserverpb_PutRequest.with { $0.key = Data("k40".utf8) }
+        request.ignoreValue = true
+        _ = try ask(.put(request.serializedBytes()), at: leader, cluster).get()
+        #expect(try get(40, at: sick, cluster) == .failure(.quarantined))
+        #expect(try get(40, at: leader, cluster) == .success(value(40)))
+    }
+
     @Test func noEventLacksItsPreviousValueWhileAPeerHasIt() throws {
         let cluster = try filled(members: 3) { $0.scrubInterval = nil }
         let leader = try #require(cluster.leader)

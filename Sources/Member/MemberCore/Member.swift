@@ -236,6 +236,7 @@ package final class Member {
         integrity.checkForDamage(context)
         if commits.isAbandoned { compaction.abandon(context.damagedPageError, context) }
         if scrub.tick(context) { output.scrubs = true }
+        commits.backfill.tick(isPublished: versions.isPublished, isDiskFull: space.isDiskFull(at: context.now), context)
         ranges.reportStall(context)
         ranges.releaseReplacedStore(
             isUrgent: space.isDiskFull(at: context.now) || snapshots.isInstalling, context)

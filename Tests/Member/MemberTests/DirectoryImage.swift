@@ -84,7 +84,7 @@ struct DirectoryImage {
     }
 
     /// A database without what Martlet adds to the format: docs/formats/bolt.md.
-    private static func unsealed(_ database: [UInt8]) -> [UInt8] {
+    static func unsealed(_ database: [UInt8]) -> [UInt8] {
         var database = database
         for meta in 0..<2 {
             database.replaceSubrange(meta * pageSize + 80..<meta * pageSize + 120, with: repeatElement(0, count: 40))

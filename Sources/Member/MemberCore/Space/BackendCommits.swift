@@ -42,6 +42,7 @@ struct BackendCommits {
     /// The number of copies that the backend thread has been asked for and has not reported yet.
     private var copiesInFlight = 0
     var schedule: CheckpointSchedule
+    var backfill: BackfillSchedule = BackfillSchedule()
     private var cycles: CompactionCycles
     private var nextReaderReport: Instant
     /// A batch of changes for the backend file that waits until its entries are durable in the WAL, because the file
@@ -77,7 +78,7 @@ struct BackendCommits {
         let backend: BufferedBackend = context.applier.backend
         guard backend.hasChanges else {
             schedule.update(nil, at: context.now)
-            return false
+            return backfill.dueBytes > 0
         }
         // Freeing space is urgent: a compaction's space counts as free only after a commit, and the file shrinks by one
         // step with each commit.
@@ -86,7 +87,7 @@ struct BackendCommits {
             CheckpointSchedule.Gathered(
                 bytes: max(backend.pendingBytes, entryBytes),
                 isUrgent: isUrgent || freesSpace || backend.hasPendingSettings), at: context.now)
-        return schedule.due.map { $0 <= context.now } ?? false
+        return backfill.dueBytes > 0 || schedule.due.map { $0 <= context.now } ?? false
     }
 
     /// Returns the time of the next backend commit, or nil if none is planned or it is overdue. An overdue commit needs
@@ -96,7 +97,8 @@ struct BackendCommits {
     /// Begins a commit of everything that is applied.
     /// - Returns: False if nothing has changed, or another commit is running.
     mutating func begin(_ context: MemberContext) -> Bool {
-        guard let batch = context.applier.backend.freeze() else { return false }
+        guard let batch = context.applier.backend.freeze(backfillBytes: backfill.dueBytes) else { return false }
+        backfill.commitBegan()
         schedule.began()
         cycles.wrote(batch.byteCount)
         held = (batch, context.configuration.has(.commitAheadOfLog) ? 0 : context.node.sequenceOfApplied)
@@ -146,6 +148,7 @@ struct BackendCommits {
         context.metrics.backendCommit.observe(completion.seconds)
         context.metrics.openReadTransactions = completion.openReaders
         context.applier.backend.committed(completion.result)
+        backfill.commitEnded(context)
         guard !completion.longReaders.isEmpty, context.now >= nextReaderReport else { return }
         nextReaderReport = context.now + MemberLimits.readerReportInterval
         for reader in completion.longReaders {

@@ -57,7 +57,10 @@ struct SalvageCommand: ParsableCommand {
 
     private static func consequences(of report: SalvageReport) -> [String] {
         var lines: [String] = []
-        if report.losses.contains(where: { $0.bucket == "key" }) {
+        if report.hasMixedPages {
+            lines.append("lost: unknown changes, because the pages of the file do not belong together")
+        }
+        if report.hasMixedPages || report.losses.contains(where: { $0.bucket == "key" }) {
             lines.append(
                 "a key whose last change is lost is missing, or has an older value again; a deleted key may be back")
         }
@@ -68,7 +71,7 @@ struct SalvageCommand: ParsableCommand {
         if let problem = report.logProblem {
             let commit: String = report.lacksLastCommit ? "last but one" : "last"
             lines.append("changes behind the database's \(commit) commit may be missing: \(SafeText.line(problem))")
-        } else if report.losses.isEmpty {
+        } else if report.losses.isEmpty, !report.hasMixedPages {
             lines.append("nothing is lost")
         }
         if report.renewedLeases > 0 {

@@ -18,7 +18,10 @@ import Testing
 
     /// Changes the byte behind a text wherever the file has it, as soon as it has.
     private func damage(behind text: String, at server: TestServer, bits: UInt8 = 1) async throws {
-        let path = database(of: server)
+        try await damage(behind: text, in: database(of: server), bits: bits)
+    }
+
+    private func damage(behind text: String, in path: String, bits: UInt8 = 1) async throws {
         try await eventually { try contents(path).range(of: Data(text.utf8)) != nil }
         let (bytes, file) = (Array(try contents(path)), try FileHandle(forUpdating: URL(fileURLWithPath: path)))
         for place in bytes.ranges(of: Array(text.utf8)) {
@@ -76,6 +79,29 @@ import Testing
                 #expect(lost.contains(50) && lost.count < 20 && state["later"] == "in the log 0")
                 #expect(lost.allSatisfy { state["k\($0)"] == nil && report.contains("names k\($0)\n") })
                 #expect(try await restored.client.put("next", "") > revision + 1_000_000_000)
+            }
+        }
+    }
+
+    /// The damage lies in a page that etcd wrote, and so shows only in the sum of the checksums, as mixed pages do.
+    @Test func aFileWithAWrongSumIsNotRestoredAndItsSalvageSaysSo() async throws {
+        try await RunningMember.with("etcd 3.7") { member in
+            try await fill(member)
+            await member.server.stop()
+            try await withDirectory { directory in
+                let restore = ["snapshot", "restore", "--skip-hash-check", "--data-dir"]
+                try await Subprocess.run(
+                    tool("martletutl"), restore + [directory + "/first", database(of: member.server)]
+                ).succeeded()
+                let path = directory + "/first/member/snap/db"
+                try await damage(behind: "value 50 ", in: path)
+                let refusal = try await Subprocess.run(tool("martletutl"), restore + [directory + "/new", path])
+                #expect(refusal.status != 0 && refusal.errorText.contains("do not belong together"))
+                let report = try await Subprocess.run(
+                    tool("martletutl"), ["salvage", path, directory + "/salvaged.db"]
+                )
+                .succeeded()
+                #expect(report.contains("lost: unknown changes") && !report.contains("nothing is lost"))
             }
         }
     }

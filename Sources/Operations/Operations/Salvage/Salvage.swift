@@ -61,6 +61,8 @@ package final class Salvage {
             try? disk.remove(workPath)
         }
         let applied: LogIndex? = try withDatabase { try copyRows(of: damaged, to: $0) }
+        report.hasMixedPages = try damaged.hasMixedPages()
+        if report.hasMixedPages { basis = .incomplete }
         let entries: [Entry] = readLog(after: applied)
         report.lacksLastCommit = damaged.lacksLastCommit && report.logProblem != nil
         try withDatabase { try keepAuthentication(in: $0) }
@@ -194,7 +196,9 @@ package final class Salvage {
     private func keepAuthentication(in database: Database) throws {
         let switchKey: [UInt8] = StoredRecord.authenticationSwitch
         let root: [UInt8] = AuthStore.rootUser
-        let isUnknown: Bool = report.lacksLastCommit || report.losses.contains { $0.bucket == BackendBucket.auth.name }
+        let isUnknown: Bool =
+            report.lacksLastCommit || report.hasMixedPages
+            || report.losses.contains { $0.bucket == BackendBucket.auth.name }
         try database.change { transaction in
             if try transaction.get(switchKey, in: BackendBucket.auth.nameBytes) != [1] {
                 guard isUnknown else { return }

@@ -17,6 +17,9 @@ package struct SalvageReport: Sendable {
     package var losses: [Loss] = []
     /// Whether the file's last commit could not be read, and no WAL had its changes.
     package var lacksLastCommit: Bool = false
+    /// Whether the file's pages seem intact but do not belong to one commit, so that any record may be missing or
+    /// outdated.
+    package var hasMixedPages: Bool = false
     /// The number of WAL entries that were applied to the salvaged rows.
     package var replayedEntries: Int = 0
     /// The keys of replayed transactions that may have taken another branch than they originally did, because rows are

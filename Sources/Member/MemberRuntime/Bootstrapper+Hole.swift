@@ -9,11 +9,12 @@ internal import MartletWAL
 extension Bootstrapper {
     /// Refuses to start if the WAL has lost synced entries that the backend lacks. Call this before opening the WAL,
     /// which erases the evidence.
-    mutating func checkForHole(beside backend: ExistingBackend) throws(MemberError) {
-        guard walOptions.syncs else { return }
+    /// - Returns: whether the member starts although it has lost such entries.
+    mutating func checkForHole(beside backend: ExistingBackend) throws(MemberError) -> Bool {
+        guard walOptions.syncs else { return false }
         let hole: WALHole?
         do { hole = try WriteAheadLog.findHole(on: disk, directory: walDirectory) } catch { throw logError(error) }
-        guard let hole, hole.durableIndex.rawValue > backend.schema.consistentIndex else { return }
+        guard let hole, hole.durableIndex.rawValue > backend.schema.consistentIndex else { return false }
         let isAlone: Bool = (try? BufferedBackend(try backend.file.read()))?.hasOneMember ?? false
         // A member that has lost synced entries could help to elect a leader that lacks them too. It may start if it is
         // alone in its cluster, because no member has better data.
@@ -26,6 +27,7 @@ extension Bootstrapper {
         }
         lines.append(
             LogLine(.warn, "the log has lost acknowledged entries", ["dir": walDirectory, "error": "\(hole)"]))
+        return true
     }
 }
 

@@ -37,7 +37,7 @@ extension Bootstrapper {
         if let existing { opened = existing } else { opened = try inspect(try openBackendFile()) }
         let backend = try upToDate(opened, valid)
         var start = try startPoint(backend, valid)
-        try checkForHole(beside: backend)
+        let hasLostEntries: Bool = try checkForHole(beside: backend)
         var (log, contents) = try openLog(at: start.snapshot)
         if backend.file.isCommittedByEtcd, let refusal = configuration.refusalOfV2Keys(at: backend.version.cluster),
             V2Usage(hasKeys: start.hasV2Keys, applied: contents.entries[...]).hasKeys
@@ -46,32 +46,36 @@ extension Bootstrapper {
         }
         try prepare(backend.file)
         start = try continueShortLog(log, &contents, start, backend.file) ?? start
-        let applier = try openStore(
+        var applier = try openStore(
             backend.file, try cluster(at: LogIndex(backend.schema.consistentIndex), start, contents, backend))
         try reconcile(applier, with: start)
         compareMembership(of: applier, start, contents)
         applier.v2 = V2Usage(
             hasKeys: start.hasV2Keys, applied: contents.entries.prefix { $0.index <= applier.backend.consistentIndex })
         applier.v2.hasNewKeys = applier.v2.hasKeys && applier.cluster.local?.isStarted != true
-        var hardState = try check(contents, start.snapshot, applier)
-        let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && hardState.isEmpty
+        contents.hardState = try check(contents, start.snapshot, applier)
+        let isBlank = contents.entries.isEmpty && start.snapshot.index == .zero && contents.hardState.isEmpty
         if configuration.forcesNewCluster, !isBlank {
-            try removeOtherMembers(&log, &contents, &hardState, applier)
+            try removeOtherMembers(log, &contents, applier, hasLostEntries: hasLostEntries)
         } else if applier.cluster.isRemoved(applier.cluster.localID) {
             // Entrypoint scripts look for the exact words of this message.
             throw MemberError(
                 .removed,
                 "the member has been permanently removed from the cluster (ID \(applier.cluster.localID)); remove "
                     + "\(configuration.dataDirectory) before it is added again, which gives it a new ID")
+        } else if hasLostEntries, isAlone(after: contents.entries, applier) {
+            let last: LogIndex = contents.entries.last?.index ?? start.snapshot.index
+            try commitAlone([bumpEntry(after: contents, applier)], after: last, log, &contents)
         }
+        applier = try finishBumps(consume applier, backend.file, log, &contents, &start, recorded: valid)
         let confState = applier.cluster.confState
-        let node = try isBlank ? repeatBootstrap(contents.metadata) : resume(applier, hardState, start, contents)
+        let node = try isBlank ? repeatBootstrap(contents.metadata) : resume(applier, start, contents)
         lines.append(
             LogLine(
                 .info, "restarting local member",
                 [
                     "cluster-id": "\(contents.metadata.clusterID)", "local-member-id": "\(contents.metadata.memberID)",
-                    "commit-index": "\(hardState.commit)",
+                    "commit-index": "\(contents.hardState.commit)",
                 ]))
         return (
             RestoredMember(
@@ -169,7 +173,7 @@ extension Bootstrapper {
     /// Returns a raft node that continues after the last entry that the backend has applied, with the configuration as
     /// of that entry. Earlier configuration changes must not be applied twice.
     private func resume(
-        _ applier: Applier, _ hardState: HardState, _ start: StartPoint, _ contents: WALContents
+        _ applier: Applier, _ start: StartPoint, _ contents: WALContents
     ) throws(MemberError) -> RawNode<MemoryStorage> {
         var storage = MemoryStorage()
         do {
@@ -177,7 +181,7 @@ extension Bootstrapper {
                 Snapshot(
                     metadata: SnapshotMetadata(
                         confState: applier.cluster.confState, index: start.snapshot.index, term: start.snapshot.term)))
-            storage.setHardState(hardState)
+            storage.setHardState(contents.hardState)
             storage.append(contents.entries)
             var configuration = raftConfiguration(contents.metadata.memberID)
             configuration.applied = applier.backend.consistentIndex

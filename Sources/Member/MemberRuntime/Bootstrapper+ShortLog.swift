@@ -2,7 +2,6 @@ internal import Base
 internal import MartletBackend
 internal import MartletMemberCore
 internal import MartletMembership
-internal import MartletSnapshotStore
 internal import MartletWAL
 internal import RaftCore
 
@@ -43,11 +42,8 @@ extension Bootstrapper {
         }
         contents.hardState.commit = point.index
         contents.entries = []
+        try saveSnapshot(at: point.index, term: point.term, of: cluster, log)
         do {
-            let metadata: SnapshotMetadata = SnapshotMetadata(
-                confState: cluster.confState, index: point.index, term: point.term)
-            _ = try snapshotter.save(Snapshot(data: cluster.v2StoreSnapshot, metadata: metadata))
-            try log.saveSnapshot(point)
             try log.save(hardState: contents.hardState, entries: [], sync: true)
         } catch {
             throw MemberError(.disk, "cannot continue the log behind entry \(point.index): \(error)")

@@ -1,10 +1,10 @@
-package import Base
+internal import Base
 internal import MartletApply
 internal import MartletAuth
 package import MartletBackend
 internal import MartletMVCC
 package import MartletMemberCore
-package import MartletMembership
+internal import MartletMembership
 internal import MartletSnapshotStore
 internal import MartletWAL
 package import Platform
@@ -30,7 +30,7 @@ package struct OpenFiles {
 package struct Bootstrapper {
     /// A function that receives the members that `--force-new-cluster` is about to remove, and throws to refuse the
     /// start.
-    package typealias ForcedStartCheck = ([ClusterMember], ClusterID) throws(MemberError) -> Void
+    package typealias ForcedStartCheck = (ForcedRemoval) throws(MemberError) -> Void
 
     let configuration: MemberConfiguration
     let disk: any Disk

@@ -216,7 +216,7 @@ package struct Restore {
         let newest: Int64 = try revision(try cursor?.last() == true ? cursor?.key : nil)
         let compacted: Int64 = try revision(
             version.bucket(BackendBucket.meta.nameBytes)?.get(MetaKey.scheduledCompactRevision))
-        if RevisionBump.startsAt(bumpTarget, above: max(newest, compacted), ratherThanAdding: revisionBump),
+        if BumpRule.startsAt(bumpTarget, above: max(newest, compacted), ratherThanAdding: revisionBump),
             bumpTarget <= RowKey.mainLimit / 2
         {
             return bumpTarget

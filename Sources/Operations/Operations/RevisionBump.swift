@@ -1,37 +1,17 @@
-internal import FoundationEssentials
+internal import MartletMemberRuntime
+internal import MartletPlatformLinux
+internal import Platform
 
-/// The default revision of a cluster that has lost some of its history, as after a restore.
-///
-/// Watchers miss writes if the new cluster uses a revision that they have already seen. That includes the revisions of
-/// a cluster that was restored from the same data before, and of which the data know nothing. Only the clock can order
-/// two such restores, so the new revision is derived from it.
+/// The default revision of a restored cluster: `BumpRule` with this machine's clock.
 package enum RevisionBump {
-    /// The bump for data whose revision is ahead of the clock's. It is more revisions than clients can have seen since
-    /// a backup was made.
-    static let fallback: UInt64 = 1_000_000_000
-
-    /// The start of 2025. Counted from there, revisions fit in 14 digits for 31 years. Lua clients such as APISIX print
-    /// no more digits than that.
-    private static let epoch: Date = Date(timeIntervalSince1970: 1_735_689_600)
-    private static let revisionsPerSecond: Double = 100_000
-
-    /// The revision that the clock gives now. It exceeds that of every cluster which has started at an earlier one, and
-    /// has written less than 100,000 times a second since.
-    package static var clockRevision: Int64 { Int64(max(0, Date().timeIntervalSince(epoch)) * revisionsPerSecond) }
+    /// The revision that the clock gives now.
+    package static var clockRevision: Int64 { BumpRule.revision(atUnixMilliseconds: LinuxClock().unixMilliseconds()) }
 
     /// Returns the revision at which a new cluster starts.
     /// - Parameters:
     ///   - known: the highest revision that the data know.
     ///   - byClock: the revision that the clock gives.
     package static func start(above known: Int64, byClock: Int64 = clockRevision) -> Int64 {
-        if startsAt(byClock, above: known, ratherThanAdding: fallback) { return byClock }
-        // The number comes from a file, so the sum must not trap. The restore refuses a revision that is too large.
-        return Int64(clamping: Int128(known) + Int128(fallback))
-    }
-
-    /// Whether a new cluster starts at the clock's revision. It does not if its data are ahead of the clock, or if the
-    /// clock has not been set, and so gives less than the bump.
-    static func startsAt(_ byClock: Int64, above known: Int64, ratherThanAdding bump: UInt64) -> Bool {
-        byClock > known && byClock > bump
+        BumpRule.start(above: known, byClock: byClock)
     }
 }

@@ -150,11 +150,10 @@ enum MemberStart {
         _ settings: MemberConfiguration, on platform: MemberPlatform, _ logger: Logger,
         asking directory: ClusterDirectory
     ) throws(MemberError) -> BootstrappedMember {
-        let forced: ForcedStart = ForcedStart(
-            isForced: settings.forcesNewCluster, dataDirectory: settings.dataDirectory, logger: logger)
+        let forced: ForcedStart = ForcedStart(settings, logger: logger)
         let opened: BootstrappedMember = try MemberLoop.open(settings, on: platform, logger: logger) {
-            (others, cluster) throws(MemberError) in
-            try forced.check(others, in: cluster, asking: directory)
+            removal throws(MemberError) in
+            try forced.check(removal, asking: directory)
         }
         forced.record()
         return opened

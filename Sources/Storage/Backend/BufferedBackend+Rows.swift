@@ -23,6 +23,15 @@ extension BufferedBackend {
         pending.operations += 1
     }
 
+    /// Raises the stored revision, and marks all earlier ones as compacted. No other row may wait for the next commit.
+    /// A store that is open on this backend does not notice the bump, so commit and open it again.
+    package func bumpRevision(to main: Int64) {
+        let revision: Revision = Revision(main: main)
+        pending.rows.appendEmpty(revision)
+        pending.operations += 1
+        put(MetaKey.scheduledCompactRevision, RowKey(revision).encoded, in: .meta)
+    }
+
     /// The revision of the newest buffered row that has not been handed to a commit yet; nil if there is none.
     package var lastPendingRow: Revision? { pending.rows.rows.last?.revision }
 

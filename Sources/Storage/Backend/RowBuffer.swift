@@ -56,6 +56,12 @@ package struct RowBuffer: Sendable {
             key: key, value: [], to: &bytes.tail)
     }
 
+    /// Appends a row without a value. Such a row may skip revisions, so it must be the only one in the buffer.
+    mutating func appendEmpty(_ revision: Revision) {
+        precondition(isEmpty, "revisions would be missing before row \(revision)")
+        begin(RowKey(revision), copying: 0)
+    }
+
     private mutating func begin(_ key: RowKey, copying count: Int) {
         if let last = rows.last {
             precondition(last.revision < key.revision, "row \(key.revision) after \(last.revision)")

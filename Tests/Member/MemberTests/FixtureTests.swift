@@ -100,6 +100,11 @@ import Testing
         for (revision, hash) in expected.hashes {
             #expect(try store.hashKV(revision).hash == hash, "HashKV at \(revision)")
         }
+        expectLeasesAndUsers(expected, member)
+    }
+
+    private func expectLeasesAndUsers(_ expected: ExpectedContent, _ member: SimulatedMember) {
+        let store = member.core.applier.store
         #expect(
             store.leaseRecords.map {
                 ExpectedContent.Lease(
@@ -226,14 +231,20 @@ import Testing
         let member = try open(configuration)
         try #require(member.run { $0.isReady }, "\(member.lines)")
         #expect(members(member) == [local])
-        try expectContent(expected, member)
+        // The other members were a quorum, so the revision is bumped, and the history ends.
+        let bumped: Int64 = member.core.revision
+        #expect(bumped >= expected.currentRevision + 1_000_000_000)
+        let newest = try #require(expected.states.first { $0.revision == expected.currentRevision })
+        #expect(try keyValues(member, at: bumped) == newest.keyValues)
+        #expect(try keyValues(member, at: expected.currentRevision) == nil)
+        expectLeasesAndUsers(expected, member)
         _ = try answer(try KV.put("alone", "1"), member).get()
         try member.stop()
         configuration.forcesNewCluster = false
         let again = try open(configuration)
         try #require(again.run { $0.isReady }, "\(again.lines)")
         #expect(members(again) == [local])
-        #expect(again.core.applier.store.currentRevision == expected.currentRevision + 1)
+        #expect(again.core.applier.store.currentRevision == bumped + 1)
         try again.stop()
     }
 

@@ -21,12 +21,16 @@ import Testing
         #expect(try cluster.run { $0[follower].core.revision == 21 })
         cluster.kill(leader)
         if stopsCleanly { try cluster.stop(follower) } else { cluster.kill(follower) }
-        let path = "data/member/wal/0000000000000000-0000000000000000.wal"
-        let end = try #require(cluster.disks[follower].contents(of: path).lastIndex { $0 != 0 })
-        let zeros = [UInt8](repeating: 0, count: 4096)
-        try cluster.disks[follower].open(path, .readWrite).write(zeros.span.bytes, at: Int64(end / 4096 - 3) * 4096)
+        try zeroBlockOfLog(on: cluster.disks[follower])
         try cluster.restart(lagging)
         return (cluster, leader, follower)
+    }
+
+    private func zeroBlockOfLog(on disk: SimDisk) throws {
+        let path = "data/member/wal/0000000000000000-0000000000000000.wal"
+        let end = try #require(disk.contents(of: path).lastIndex { $0 != 0 })
+        let zeros = [UInt8](repeating: 0, count: 4096)
+        try disk.open(path, .readWrite).write(zeros.span.bytes, at: Int64(end / 4096 - 3) * 4096)
     }
 
     @Test func theMemberDoesNotElectOneThatLacksThem() throws {
@@ -53,7 +57,22 @@ import Testing
         cluster.configure(follower) { $0.forcesNewCluster = true }
         try cluster.restart(follower)
         #expect(try cluster.run { $0[follower].isReady })
-        #expect((2..<21).contains(cluster[follower].core.revision))
+        #expect((1..<20).contains(try KV.pairs(try ask(try KV.all(), at: follower, cluster).get()).count))
+        #expect(cluster[follower].core.revision > 21)
+    }
+
+    /// No other member has the entries, so the member starts. Its clients have seen their revisions.
+    @Test(arguments: [false, true]) func aLoneMemberDoesNotUseTheirRevisionsAgain(isForced: Bool) throws {
+        let cluster = try SimulatedCluster(1) { ($0.snapshotCount, $0.logSegmentBytes) = (100_000, 1 << 20) }
+        #expect(try cluster.run { $0[0].isReady })
+        _ = try cluster.run(upTo: .seconds(35)) { _ in false }
+        for number in 0..<20 { try put("k\(number)", String(repeating: "v", count: 1000), at: 0, cluster) }
+        cluster.kill(0)
+        try zeroBlockOfLog(on: cluster.disks[0])
+        cluster.configure(0) { $0.forcesNewCluster = isForced }
+        try cluster.restart(0)
+        #expect((1..<20).contains(try KV.pairs(try ask(try KV.all(), at: 0, cluster).get()).count))
+        #expect(cluster[0].core.revision > 21)
     }
 
     @Test func aLeaderThatLacksCommittedEntriesIsReported() throws {

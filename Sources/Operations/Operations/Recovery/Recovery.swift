@@ -8,7 +8,6 @@ internal import MartletMemberRuntime
 internal import MartletMembership
 internal import MartletPlatformLinux
 internal import Platform
-internal import RaftCore
 
 /// Recovers from a lost quorum, by turning a surviving member's data directory into that of a new single-member
 /// cluster. The new cluster has another ID, so it refuses the old members. The survivor's files are kept unchanged
@@ -54,7 +53,7 @@ package struct Recovery {
         restore.peerURLs = peerURLs.joined(separator: ",")
         restore.initialCluster = peerURLs.map { "\(name)=\($0)" }.joined(separator: ",")
         restore.clusterToken = "\(UInt64.random(in: 0 ... .max))"
-        restore.revisionBump = revisionBump ?? RevisionBump.fallback
+        restore.revisionBump = revisionBump ?? BumpRule.fallback
         if revisionBump == nil { restore.bumpTarget = RevisionBump.clockRevision }
         let cluster: RaftCluster = try restore.newCluster()
         let staged: [String] = [restore.dataDirectory, restore.walDirectory].compactMap(\.self)
@@ -129,22 +128,7 @@ package struct Recovery {
         let applier: Applier = try Applier(
             KeyValueStore(backend), cluster: survivor.cluster, limits: ApplyLimits(quotaBytes: 0),
             hashPassword: { LinuxPasswords().bcrypt($0, salt: $1, cost: 10) })
-        func commit() throws { if let batch = backend.freeze() { backend.committed(try batch.write(to: file)) } }
-        let header: ResponseHeader = ResponseHeader(
-            clusterID: survivor.cluster.id, memberID: survivor.cluster.localID, term: .zero)
-        for entry in survivor.entries {
-            if entry.type == .normal {
-                var budget = ReadBudget(units: .max)
-                var response: [UInt8] = []
-                _ = try applier.apply(entry, header: header, &budget, isAwaited: { _ in false }, into: &response)
-            } else {
-                var replay: MembershipReplay = MembershipReplay(from: applier.cluster)
-                replay.apply(entry)
-                applier.cluster = replay.cluster
-            }
-            if backend.needsCommit { try commit() }
-        }
-        try commit()
+        try applier.replay(survivor.entries, learnerLimit: RaftCluster.defaultLearnerLimit, into: file)
         return applier.store.currentRevision
     }
 

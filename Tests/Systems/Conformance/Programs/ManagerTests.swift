@@ -3,6 +3,7 @@ import ClusterSimulation
 import Foundation
 import MartletEtcdProto
 import MartletPlatformLinux
+import NIOCore
 import TestSupport
 import Testing
 
@@ -105,6 +106,29 @@ import Testing
             await cluster.crash(joined)
             try await cluster.restart(0)
             #expect(try await cluster.get("k", at: 0) == "v")
+        }
+    }
+
+    /// After a power cut the member with the flag may start first, so the others' silence proves nothing.
+    @Test func aForgottenForceNewClusterDoesNotRemoveAQuorumThatIsDown() async throws {
+        guard let martlet = Programs.martlet(for: "a repeated forced start") else { return }
+        try await ClusterUnderTest.with([martlet]) { cluster in
+            await cluster.stop(0)
+            let usual: [String] = cluster.members[0].options.arguments
+            try cluster.launch(0) { $0.arguments += ["--force-new-cluster"] }
+            try await cluster.wait("the forced start") { (try? await cluster.put("k", "v", at: 0)) != nil }
+            for _ in 1...2 { try await cluster.join(martlet) }
+            await cluster.stop(0)
+            try await cluster.wait("a put") {
+                (try? await cluster.put("paid", "v", at: 1, timeout: .seconds(2))) != nil
+            }
+            for i in 1...2 { await cluster.crash(i) }
+            let refusal = await #expect(throws: TestServer.NotReady.self) { try await cluster.restart(0) }
+            let command: String = "martletutl recover \(cluster.members[0].options.dataDirectory)"
+            try #require(refusal?.end?.status == 1 && refusal?.log.contains(command) == true)
+            try cluster.launch(0) { $0.arguments = usual }
+            try await cluster.restart(1)
+            try await cluster.wait("the put") { (try? await cluster.get("paid", at: 0)) == "v" }
         }
     }
 

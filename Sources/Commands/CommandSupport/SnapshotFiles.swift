@@ -7,12 +7,15 @@ internal import MartletStreams
 package struct RestoreOptions: ParsableArguments {
     package static let abstract: String = "Makes the data directory of a new cluster's member from a snapshot."
     package static let discussion: String = """
-        Run it for each member, with its own name and URL, and with the same list, token and bump:
+        Run it for each member, with its own name and URL, and with the same snapshot, list and token:
 
           martletutl snapshot restore backup.db --name m1 --data-dir m1.etcd \\
             --initial-cluster m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380 \\
-            --initial-advertise-peer-urls http://10.0.0.1:2380 \\
-            --initial-cluster-token restored-1 --bump-revision 1000000000 --mark-compacted
+            --initial-advertise-peer-urls http://10.0.0.1:2380 --initial-cluster-token restored-1
+
+        The revision is bumped and marked as compacted, so that clients read their keys anew. A lone member follows \
+        the clock, and several members add a billion. --bump-revision 0 keeps the revision and the history, as \
+        etcdutl does.
 
         The file may be compressed with gzip or zstd, and encrypted with age; - is standard input. The directory \
         appears when it is complete.
@@ -32,7 +35,7 @@ package struct RestoreOptions: ParsableArguments {
     var initialAdvertisePeerUrls: String = "http://localhost:2380"
     @Flag(help: "Accepts a file without a checksum, such as a copy of member/snap/db.")
     package var skipHashCheck: Bool = false
-    @Option(help: "Adds so much to the revision, so that clients' caches are not ahead of it.")
+    @Option(help: "Adds so much to the revision, in place of the default bump; 0 for no bump.")
     package var bumpRevision: UInt64?
     /// A hidden option for the Helm chart's restore job: the revision to bump the restored data to, if it exceeds both
     /// `--bump-revision` and the snapshot's revision.
@@ -73,6 +76,7 @@ package struct RestoreOptions: ParsableArguments {
         }
         var restore: Restore = try settings()
         restore.checksVersion = true
+        let mayRepeatRevisions: Bool = try bumpRevision == nil && !restore.useDefaultBump()
         let (member, cluster, revision): (String, String, Int64?) = try Terminal.withProgress("restoring") {
             // Only a pipe, or a file that is compressed or encrypted, is read as a stream. An unreadable file, such as
             // a locked one on SMB, is restored by its path, which gives the better error message.
@@ -87,6 +91,12 @@ package struct RestoreOptions: ParsableArguments {
         Terminal.note(
             "restored snapshot into \(restore.dataDirectory): added member \(member) to cluster \(cluster)"
                 + (revision.map { ", revision \($0)" } ?? ""))
+        guard mayRepeatRevisions, let revision else { return }
+        Terminal.note(
+            "warning: if the cluster has been restored or recovered since this snapshot was saved, clients may have "
+                + "seen higher revisions, and would miss the new writes. In that case restore all members again, each "
+                + "with the same number: --bump-revision \(restore.bumpOfAnotherRestore(after: revision)) "
+                + "--mark-compacted")
     }
 }
 

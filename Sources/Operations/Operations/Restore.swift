@@ -12,7 +12,8 @@ internal import Platform
 internal import RaftCore
 
 /// Creates the data directory of one initial member of a new cluster from a snapshot. Set the properties, and then call
-/// `run`. The IDs and rows are the same as etcdutl's, so each member may be restored by either tool.
+/// `run`. Without `useDefaultBump`, the IDs and rows are the same as etcdutl's, so each member may be restored by either
+/// tool.
 package struct Restore {
     package var name: String = "default"
     package var dataDirectory: String
@@ -30,12 +31,34 @@ package struct Restore {
     /// If this revision exceeds both `revisionBump` and the snapshot's revision, the restored cluster starts at it, and
     /// `revisionBump` is not added.
     package var bumpTarget: Int64 = 0
+    /// Whether the bumped revision enters the new cluster's IDs.
+    private var derivesIDsFromRevision: Bool = false
     /// The committed requests that the snapshot lacks, which are written to the new WAL.
     var requests: [[UInt8]] = []
 
     private let disk: LinuxDisk = LinuxDisk()
 
     package init(dataDirectory: String) { self.dataDirectory = dataDirectory }
+
+    /// Chooses the bump for a restore whose operator has given none. Call this after setting the members.
+    ///
+    /// A lone member follows the clock. Several members must get the same revision at different times, so they add a
+    /// fixed number. That revision enters the IDs, so members that were restored to another one, as by etcdutl, are
+    /// refused instead of diverging.
+    /// - Returns: whether the revision follows the clock, and so exceeds that of earlier restores of the same snapshot.
+    package mutating func useDefaultBump() throws -> Bool {
+        let isAlone: Bool = try newCluster().members.count == 1
+        revisionBump = BumpRule.fallback
+        if isAlone { bumpTarget = RevisionBump.clockRevision }
+        derivesIDsFromRevision = true
+        return isAlone
+    }
+
+    /// Returns the bump with which a restore of the same snapshot starts above every earlier one.
+    /// - Parameter revision: the revision that this restore has reached by adding `revisionBump`.
+    package func bumpOfAnotherRestore(after revision: Int64) -> UInt64 {
+        UInt64(RevisionBump.start(above: revision) - revision) + revisionBump
+    }
 
     /// The result of a restore: the new member and cluster IDs in hexadecimal, and the revision if it was bumped.
     package typealias NewCluster = (member: String, cluster: String, revision: Int64?)
@@ -96,9 +119,9 @@ package struct Restore {
             if !logTarget.hasPrefix(target + "/") { log = try StagedDirectory(for: logTarget, flag: "wal-dir") }
             let snapshots: String = "\(data.path)/member/snap"
             try disk.createDirectories(snapshots)
-            let cluster: RaftCluster = try fill("\(snapshots)/db")
+            var cluster: RaftCluster = try fill("\(snapshots)/db")
             let revision: Int64?
-            do { revision = try adopt("\(snapshots)/db", by: cluster) } catch {
+            do { revision = try adopt("\(snapshots)/db", by: &cluster) } catch {
                 throw OperationError("\(error)".replacing("\(snapshots)/db", with: path))
             }
             try writeLog(of: cluster, in: log?.path ?? data.path + logTarget.dropFirst(target.count), snapshots)
@@ -161,12 +184,14 @@ package struct Restore {
     }
 
     /// Replaces the membership and the consistent index in the database by those of the new cluster.
+    /// - Parameter cluster: gets other IDs if these depend on the revision.
     /// - Returns: the new revision if it was bumped, and otherwise nil.
-    private func adopt(_ path: String, by cluster: RaftCluster) throws -> Int64? {
+    private func adopt(_ path: String, by cluster: inout RaftCluster) throws -> Int64? {
         let database: Database = try DatabaseFile(path, lockTimeout: .zero).open(writing: true)
         defer { try? database.close() }
         if checksVersion { try checkVersion(of: database, at: path) }
         let revision: Int64? = revisionBump > 0 ? try bumpedRevision(of: database) : nil
+        if derivesIDsFromRevision, let revision { cluster = try newCluster(origin: "/revision/\(revision)") }
         let transaction: WriteTransaction = try database.beginWrite()
         defer { transaction.rollback() }
         for bucket in [BackendBucket.members, .membersRemoved] where try transaction.bucket(bucket.nameBytes) != nil {

@@ -104,17 +104,20 @@ import Testing
     }
 
     /// The data know nothing of the cluster that was made from them before, but its clients have seen its revisions.
-    @Test(arguments: ["restore", "recover", "salvage"]) func aSecondAttemptStartsAboveTheFirst(way: String) async throws
-    {
+    @Test(arguments: ["restore", "snapshot", "recover", "salvage"])
+    func aSecondAttemptStartsAboveTheFirst(way: String) async throws {
         try await withMember { server, path in
             let backup = try RunningBackup(path, of: [server.endpoint])
             try await backup.claim(try await put("ab", into: server))
             await stop(backup)
+            _ = try await server.ctl("snapshot save \(path).db")
             await server.crash()
             func newCluster(in data: String) async throws -> TestServer {
                 switch way {
                 case "restore":
                     try await utl(["backup", "restore", path, "--data-dir", data]).succeeded()
+                case "snapshot":
+                    try await utl(["snapshot", "restore", path + ".db", "--data-dir", data]).succeeded()
                 case "recover":
                     try FileManager.default.copyItem(atPath: server.options.dataDirectory, toPath: data)
                     try await utl(["recover", data, "--yes"]).succeeded()

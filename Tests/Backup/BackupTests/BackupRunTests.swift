@@ -50,14 +50,14 @@ import Testing
             if cause == "compacted" {
                 _ = try await server.ctl("compaction \(try await put("xyz", into: server))")
             } else {
-                // The same URL and token give the same cluster ID.
+                // Without a bump, the same URL and token give the same cluster ID.
                 await server.crash()
                 var options = server.options
                 options.dataDirectory += "-restored"
                 try await utl([
                     "snapshot", "restore", path + ".db", "--data-dir", options.dataDirectory, "--name=m1",
                     "--initial-cluster", "m1=" + options.peerURL, "--initial-advertise-peer-urls", options.peerURL,
-                    "--initial-cluster-token", cause == "is " ? "other" : "etcd-cluster",
+                    "--initial-cluster-token", cause == "is " ? "other" : "etcd-cluster", "--bump-revision=0",
                 ]).succeeded()
                 server = try await TestServer.start(server.program, options)
                 // The backup's last revision is the same in both; the one before it is not.

@@ -19,7 +19,7 @@ import Testing
                 let target = "\(path).\(UUID())"
                 let result = try await shell(
                     "\(input) | martletutl snapshot restore \(source) --identity \(key.file) --data-dir \(target) "
-                        + "&& martletutl snapshot status \(target)/member/snap/db -w json")
+                        + "--bump-revision 0 && martletutl snapshot status \(target)/member/snap/db -w json")
                 #expect(FileManager.default.fileExists(atPath: target) == result.text.contains(#""revision":4"#))
                 return result
             }

@@ -54,7 +54,7 @@ import Testing
                         options.dataDirectory,
                         "--initial-cluster", "m1=" + options.peerURL, "--initial-advertise-peer-urls", options.peerURL,
                         "--initial-cluster-token", "again",
-                    ] + options.arguments
+                    ] + options.arguments + (restorer == etcdutl ? [] : ["--bump-revision=0"])
                 ).succeeded()
                 let status = try await Subprocess.run(
                     etcdutl, ["snapshot", "status", options.dataDirectory + "/member/snap/db"])
@@ -158,6 +158,54 @@ import Testing
             let etcdctl = try #require(Programs.etcdctl("3.5", for: "bump"))
             let old = try await EtcdCtl(path: etcdctl, endpoint: server.endpoint).run(["get", "e", "--rev=1007"])
             #expect(old.errorText.contains("has been compacted"))
+        }
+    }
+
+    @Test func aLoneMemberIsBumpedByTheClockUnlessThatIsTurnedOff() async throws {
+        guard let martlet else { return }
+        try await withSnapshot(of: martlet) { directory, _ in
+            let start: Date = Date()
+            for flags in [[], ["--bump-revision=0"]] {
+                let data: String = "\(directory)/new\(flags.count)"
+                let restore = try await Subprocess.run(
+                    tool("martletutl"), ["snapshot", "restore", directory + "/backup.db", "--data-dir", data] + flags)
+                #expect(restore.status == 0 && !restore.errorText.contains("warning"))
+                let server = try await TestServer.start(martlet, .init(dataDirectory: data))
+                let client: EtcdCtl = EtcdCtl(path: tool("martletctl"), endpoint: server.endpoint)
+                let fields: String = try await client.run(["get", "e", "-w", "fields"]).succeeded()
+                let revision = try #require(fields.firstMatch(of: /"Revision" : (\d+)/).flatMap { Int64($0.1) })
+                #expect(flags.isEmpty ? isByTheClock(revision, since: start) : revision == 8)
+                let old = try await client.run(["get", "a", "--rev=7"])
+                #expect(old.errorText.contains("has been compacted") == flags.isEmpty)
+                await server.crash()
+            }
+        }
+    }
+
+    @Test func severalMembersGetOneRevisionAndRefuseThoseWithAnother() async throws {
+        try await withSnapshot(of: martlet) { directory, _ in
+            let start: Date = Date()
+            func restore(_ member: Int, _ flags: String...) async throws -> (cluster: String, revision: Int64, String) {
+                let words: [String] = [
+                    "snapshot", "restore", directory + "/backup.db", "--data-dir=\(directory)/\(UUID())",
+                    "--name=m\(member)", "--initial-advertise-peer-urls=http://127.0.0.\(member):2380",
+                    "--initial-cluster=m1=http://127.0.0.1:2380,m2=http://127.0.0.2:2380",
+                ]
+                let text: String = try await Subprocess.run(tool("martletutl"), words + flags).errorText
+                let found = try #require(text.firstMatch(of: /to cluster ([0-9a-f]+)(?:, revision (\d+))?/), "\(text)")
+                return (String(found.1), found.2.flatMap { Int64($0) } ?? 0, text)
+            }
+            let first = try await restore(1)
+            let second = try await restore(2)
+            #expect(first.revision == 1_000_000_008 && second.revision == first.revision)
+            #expect(second.cluster == first.cluster)
+            // Explicit flags give etcdutl's IDs, which do not depend on the bump.
+            let unbumped = try await restore(2, "--bump-revision=0")
+            #expect(unbumped.cluster != first.cluster)
+            let offer = try #require(first.2.firstMatch(of: /--bump-revision (\d+) --mark-compacted/))
+            let again = try await restore(2, "--bump-revision=\(offer.1)", "--mark-compacted")
+            #expect(again.cluster == unbumped.cluster && isByTheClock(again.revision, since: start))
+            #expect(!again.2.contains("warning"))
         }
     }
 

@@ -267,7 +267,7 @@ extension Drill {
                 [
                     "snapshot", "restore", snapshot, "--data-dir", options.dataDirectory, "--name", options.name,
                     "--initial-cluster", options.initialCluster ?? "",
-                    "--initial-advertise-peer-urls", peers.peerURL(of: member),
+                    "--initial-advertise-peer-urls", peers.peerURL(of: member), "--bump-revision=0",
                 ])
         }
         try await cluster.startAll()

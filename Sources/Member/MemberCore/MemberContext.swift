@@ -36,6 +36,7 @@ final class MemberContext {
     var health = ClusterHealth()
     var leaderLease: LeaderLease = LeaderLease()
     var proposals = Proposals()
+    var membershipChanges: MembershipChangeQueue = MembershipChangeQueue()
     var pending: PendingRequests = PendingRequests()
     var tenants: TenantAccounts
     /// Whether the member has a reserve unless `--quota-policy` says otherwise.

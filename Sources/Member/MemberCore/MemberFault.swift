@@ -66,6 +66,8 @@ package enum MemberFault: String, Sendable, CaseIterable {
     case applyChangeBeforeSync
     /// The member stops as soon as its own removal is committed, although the remaining member may not know that.
     case leaveBeforeOthersKnow
+    /// The leader does not check a membership change that a follower has checked.
+    case trustFollowersCheck
     /// A compaction removes only one batch after each pause, however much is written meanwhile.
     case compactWithoutPace
     /// The member checks a tenant's limit against its applied size alone, without the writes that it has in flight.

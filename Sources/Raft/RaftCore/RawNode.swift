@@ -62,6 +62,14 @@ public struct RawNode<S: Storage>: Sendable {
         @_specialize(where S == MemoryStorage) set { raft.deferredConfChange = newValue }
     }
 
+    /// Whether this node would append a configuration change now: it leads, has applied every earlier change, and is
+    /// not transferring its leadership.
+    package var acceptsConfChange: Bool {
+        @_specialize(where S == MemoryStorage) get {
+            raft.role == .leader && raft.pendingConfIndex <= raft.log.applied && raft.transferee == .none
+        }
+    }
+
     // MARK: Events
 
     /// Advances the node's time by one tick.

@@ -9,7 +9,7 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
     case registers, bank, lists, watches, locks, permissions
     case bulk, leaderMoves, compactions, versionChanges, replacements, recoveries, corruptions, strangers
     case sicknesses, delays, runaway, renewals, holders, priorities, pairs, flood, tenants
-    case standbys, upgrades
+    case standbys, upgrades, rivals
 
     /// What the clients do and what is checked, in a sentence.
     package var about: String {
@@ -47,6 +47,7 @@ package enum WorkloadKind: String, Codable, CodingKeyRepresentable, Sendable, Ca
             "Members change to and from a release without cluster identities, and get one; the number has no meaning."
         case .replacements: "Members are added, promoted and removed; the number has no meaning."
         case .standbys: "This many learners join and stay, and all other clients use them: reads there are current."
+        case .rivals: "Operators add voters that never start, at the same time: no addition costs the quorum."
         case .pairs:
             "One of two voters is replaced, and members end just after each change; the number has no meaning."
         }
@@ -199,6 +200,7 @@ package struct Scenario: Codable, Sendable {
             // The strict check would refuse the learners during the first five seconds of the run.
             configuration.strictReconfigurationCheck = false
         }
+        if workloads[.rivals] != nil { configuration.strictReconfigurationCheck = true }
         if workloads[.flood] != nil { Flood.configure(&configuration) }
         if workloads[.runaway] != nil {
             configuration.quotaBytes = Runaway.quota
@@ -275,6 +277,7 @@ package struct Scenario: Codable, Sendable {
             case .upgrades: return Upgrades(group(.milliseconds(300)), world)
             case .replacements: return Replacements(group(.milliseconds(500)), world)
             case .standbys: return Standbys(group(), world, count: clients)
+            case .rivals: return RivalOperators(group(), world, clients: clients)
             case .pairs: return Pairs(group(.milliseconds(200)), world)
             }
         }

@@ -135,6 +135,12 @@
   faults: {isolate: 6, split: 5, cutLink: 6, deaf: 9, pause: 7, kill: 9, powerLoss: 12, slowNetwork: 7, slowDisk: 9}
   faultLength: [0.02, 2.5]
 
+- name: rivals
+  about: Several operators add voters at the same time at different members, while links are slow and leaders change.
+  workloads: {rivals: 3, registers: 2, leaderMoves: 1}
+  faults: {slowNetwork: 3, unevenNetwork: 5, lossyNetwork: 9, slowDisk: 5, pause: 9}
+  faultLength: [0.02, 2]
+
 - name: pairs
   about: One of two members is removed, and the other ends just then, while disks and links are slow.
   members: 2

@@ -41,6 +41,7 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
         case .member(.trustProposer): ["permissions"]
         case .member(.serveBeforeState): ["strangers"]
         case .member(.reuseRemovedID): ["replacements"]
+        case .member(.trustFollowersCheck): ["rivals"]
         case .member(.applyChangeBeforeSync), .member(.leaveBeforeOthersKnow): ["pairs"]
         case .member(.forgetRenewals), .member(.revokeAsFormerLeader): ["leases"]
         case .member(.assumeEqualTimeouts): ["holders"]

@@ -135,7 +135,11 @@ package final class SimulatedCluster {
 
     /// Adds and starts a new member, which must already be in the cluster's membership.
     package func join(_ id: MemberID, url: String, cluster: JoinedCluster) throws {
-        try restart(addMachine(for: id, url: url, cluster: cluster))
+        let joiner: Int = addMachine(for: id, url: url, cluster: cluster)
+        try restart(joiner)
+        for i in members.indices where i != joiner && responder(id, for: i) != nil {
+            members[i]?.receive(.activity(of: id, since: memberClocks[i].now()))
+        }
     }
 
     /// Adds the machine of a member that joins, without starting it.

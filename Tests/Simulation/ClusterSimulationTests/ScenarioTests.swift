@@ -46,6 +46,7 @@ import Testing
             "members added", "learners promoted", "members removed", "additions repeated", "crashInMembershipChange",
         ],
         "standbys": ["writes at learners", "reads at learners", "locks taken", "events"],
+        "rivals": ["rival additions made", "rival additions refused"],
         "pairs": ["members added", "learners promoted", "members removed", "kills after a change"],
         "strangers": [
             "strangers refused", "watches refused", "keys found at new members", "strangers at joining",
@@ -115,6 +116,14 @@ import Testing
         let scenario = try #require(Scenario.standard.first { $0.name == "pairs" })
         let seed = try #require((1...30).first { SimulationRun.run(scenario, seed: $0, options).violation != nil })
         try expectSuccess("pairs", seed: seed)
+    }
+
+    @Test(.enabled(if: SeededBug.areAvailable, "debug builds only")) func aLeaderThatChecksNoChangeIsFound() throws {
+        var options = SimulationRun.Options()
+        options.bug = .member(.trustFollowersCheck)
+        let scenario = try #require(Scenario.standard.first { $0.name == "rivals" })
+        let violation = (1...5).lazy.compactMap { SimulationRun.run(scenario, seed: $0, options).violation }.first
+        #expect("\(try #require(violation))".contains("no membership change costs the quorum"))
     }
 
     /// A candidate that times out during its own sync needs more runs, for which `martlet-sim bugs` has the time.

@@ -7,117 +7,168 @@ internal import MartletMembership
 internal import Platform
 internal import RaftCore
 
-/// Handles membership changes: checks and proposes them for a client, applies them, and answers with the new member
-/// list.
+/// Handles membership changes: takes them from clients, applies them, and answers with the new member list.
+/// ``MembershipChangeQueue`` checks and proposes them in between.
 ///
 /// While no leader is known, a change waits until its client's deadline.
 struct Reconfiguration {
-    /// How long members must have been connected to count as healthy.
-    private static let healthInterval: Duration = .seconds(5)
     /// A learner may be promoted when it has this fraction of the leader's log.
-    private static let readyFraction = 0.9
+    private static let readyFraction: Double = 0.9
 
-    /// The membership changes that raft has not accepted yet, in arrival order. Their clients already wait in
-    /// `Proposals.awaitingApply`.
-    private var waiting: [ConfChange] = []
-    /// The ID of the queued membership change that was proposed last. Raft drops any further change until this one is
-    /// applied.
-    private var proposed: UInt64?
-    /// The learner promotions that have yet to be sent to the leader. Each number is a key of `forwarded`.
-    private var promotions: [UInt64] = []
+    private struct Promotion {
+        var client: PendingID
+        var learner: MemberID
+        /// The client's auth token, for a leader that runs etcd.
+        var token: String?
+        /// Whether another member has sent the request. If so, it is not forwarded again.
+        var isFromPeer: Bool
+        var arrival: Instant
+    }
+
+    /// The learner promotions that wait for a decision, by their numbers. Only the leader can decide, because it alone
+    /// tracks the learner's progress.
+    private var promotions: [UInt64: Promotion] = [:]
+    /// The numbers of the promotions that have yet to be sent to the leader, or to get their turn if this member leads.
+    private var unsentPromotions: [UInt64] = []
     /// The learner promotions that did not reach a leader. As in etcd, they are retried; this happens at the next tick.
     private var failedPromotions: [UInt64] = []
-    /// The clients that wait for the leader's decision on a promotion, by the promotion's number.
-    private var forwarded: [UInt64: (id: PendingID, learner: MemberID, token: String?)] = [:]
     /// Whether this member has been removed from the cluster.
     private(set) var isRemoved = false
 
     // MARK: 1. Requests
 
-    /// Checks and proposes a membership change for a client.
+    /// Returns whether a request must wait for a read index before `accept`, so that it is checked against the current
+    /// membership.
+    /// - Throws: The error for the client if no read index can come, and the known membership forbids the change.
+    static func needsReadIndex(_ body: ClientRequest.Body, _ context: MemberContext) throws(EtcdError) -> Bool {
+        switch body {
+        case .memberAdd, .memberRemove: break
+        case .memberPromote: return context.configuration.strictReconfigurationCheck
+        default: return false
+        }
+        guard context.configuration.strictReconfigurationCheck else { return false }
+        let wanted: MembershipChange = try change(requestedBy: body, context).wanted
+        let voters: [MemberID] = context.confState.voters
+        let connected: Int = context.reachableVoters.count + (voters.contains(context.localID) ? 1 : 0)
+        if connected < RaftCluster.quorum(of: voters.count) {
+            try ReconfigurationCheck.checkAsReceiver(wanted, context)
+        }
+        return true
+    }
+
+    /// Queues a client's membership change.
     /// - Throws: The error for the client if the change is refused at once.
     mutating func accept(
         _ body: ClientRequest.Body, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
     ) throws(EtcdError) {
         assert(deadline > context.now, "a request that has expired is accepted")
+        guard case .memberPromote(let learner, let isFromPeer, let token) = body else {
+            var (change, wanted) = try Self.change(requestedBy: body, context)
+            change.id = context.ids.next()
+            let answer: PendingRequest.MembershipAnswer =
+                if case .add = wanted { .added(change.nodeID) } else { .changed }
+            let stage: PendingRequest.Stage = .membershipChange(
+                proposal: change.id, since: context.now, answer: answer, isProposed: false)
+            context.awaitApply(PendingRequest(address, stage, until: deadline))
+            return context.membershipChanges.append(change, meaning: wanted, context)
+        }
+        let number = context.ids.next()
+        assert(promotions[number] == nil, "the client of promotion \(number) would get no response")
+        let client = context.pending.insert(
+            PendingRequest(address, .promotion(number: number, isSent: false), until: deadline))
+        // The client's auth token goes to the leader in a header. It is sent only with authentication on, because only
+        // then has this member verified it.
+        promotions[number] = Promotion(
+            client: client, learner: learner, token: context.applier.auth.isEnabled ? token : nil,
+            isFromPeer: isFromPeer, arrival: context.now)
+        unsentPromotions.append(number)
+    }
+
+    /// Returns the entry's content for an addition, a removal or an update, still without a request ID.
+    private static func change(
+        requestedBy body: ClientRequest.Body, _ context: MemberContext
+    ) throws(EtcdError) -> (change: ConfChange, wanted: MembershipChange) {
         switch body {
         case .memberAdd(let urls, let isLearner):
             try checkPeerURLs(urls, context)
-            try add(urls, isLearner: isLearner, address, deadline, context)
-        case .memberRemove(let id):
-            try checkRemoval(of: id, context)
-            try propose(ConfChange(type: .removeNode, nodeID: id), .changed, address, deadline, context)
+            let id = MemberID(peerURLs: urls, token: "", unixSeconds: context.time.unixMilliseconds / 1000)
+            let member = ClusterMember(id: id, peerURLs: urls, isLearner: isLearner)
+            let json: [UInt8] = Array(member.json.text.utf8)
+            return (ConfChange(type: isLearner ? .addLearnerNode : .addNode, nodeID: id, context: json), .add(member))
+        case .memberRemove(let id): return (ConfChange(type: .removeNode, nodeID: id), .remove(id))
         case .memberUpdate(let id, let urls):
             try checkPeerURLs(urls, context)
-            let json = ClusterMember(id: id, peerURLs: urls).json.text
-            try propose(
-                ConfChange(type: .updateNode, nodeID: id, context: Array(json.utf8)), .changed, address, deadline,
-                context)
-        case .memberPromote(let id, let isForwarded, let token):
-            guard context.node.isLeader else {
-                guard !isForwarded else { throw .notLeader }
-                return forwardPromotion(of: id, token: token, address, deadline, context)
-            }
-            do throws(EtcdError) { try promote(id, address, deadline, context) } catch {
-                countRefusedPromotion(error, context)
-                throw error
-            }
-        default: preconditionFailure("\(body) changes no membership")
+            let json: [UInt8] = Array(ClusterMember(id: id, peerURLs: urls).json.text.utf8)
+            return (ConfChange(type: .updateNode, nodeID: id, context: json), .updatePeerURLs(id, urls))
+        default: preconditionFailure("\(body) is no addition, removal or update of a member")
         }
     }
 
-    private func checkPeerURLs(_ urls: [String], _ context: MemberContext) throws(EtcdError) {
+    private static func checkPeerURLs(_ urls: [String], _ context: MemberContext) throws(EtcdError) {
         do throws(MembershipError) { try context.applier.cluster.checkPeerURLs(urls) } catch {
             throw error.clientError
         }
     }
 
-    private mutating func add(
-        _ urls: [String], isLearner: Bool, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
-    ) throws(EtcdError) {
-        try checkAddition(isLearner: isLearner, context)
-        let id = MemberID(peerURLs: urls, token: "", unixSeconds: context.time.unixMilliseconds / 1000)
-        let member = ClusterMember(id: id, peerURLs: urls, isLearner: isLearner)
-        let change = ConfChange(
-            type: isLearner ? .addLearnerNode : .addNode, nodeID: id, context: Array(member.json.text.utf8))
-        try propose(change, .added(id), address, deadline, context)
+    // MARK: 2. Proposals
+
+    /// Proposes the membership changes and learner promotions whose turn has come. The member calls this in each
+    /// iteration of its loop.
+    mutating func submitWaiting(_ context: MemberContext) {
+        context.membershipChanges.submit(context)
+        if unsentPromotions.isEmpty { return }
+        for number in exchange(&unsentPromotions, with: []) {
+            if let promotion = promotions[number] { submit(promotion, number, context) }
+        }
+        checkInvariants()
     }
 
-    /// Queues a promotion for forwarding to the leader, because only the leader tracks the learner's progress.
-    private mutating func forwardPromotion(
-        of id: MemberID, token: String?, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
-    ) {
-        let number = context.ids.next()
-        assert(forwarded[number] == nil, "the client of promotion \(number) would get no response")
-        let client = context.pending.insert(
-            PendingRequest(address, .promotion(number: number, isSent: false), until: deadline))
-        // The client's auth token goes to the leader in a header. It is sent only with authentication on, because only
-        // then has this member verified it.
-        forwarded[number] = (client, id, context.applier.auth.isEnabled ? token : nil)
-        promotions.append(number)
+    private mutating func submit(_ promotion: Promotion, _ number: UInt64, _ context: MemberContext) {
+        if context.node.acceptsConfChange,
+            !context.configuration.strictReconfigurationCheck
+                || ReconfigurationCheck.isLeaderInformed(since: promotion.arrival, context)
+        {
+            promotions[number] = nil
+            guard let request = context.resume(promotion.client) else { return }
+            do throws(EtcdError) { try promote(promotion.learner, for: request, context) } catch {
+                countRefusedPromotion(error, context)
+                context.refuse(request, error)
+            }
+        } else if promotion.isFromPeer, !context.node.isLeader {
+            promotions[number] = nil
+            context.refuse(promotion.client, .notLeader)
+        } else if context.node.isLeader || !context.hasLeader {
+            unsentPromotions.append(number)
+        } else {
+            context.outgoing.promotions.append(
+                ForwardedPromotion(
+                    number: number, learner: promotion.learner, leader: context.node.leader, token: promotion.token))
+            context.pending.move(promotion.client, to: .promotion(number: number, isSent: true))
+        }
     }
 
-    private mutating func promote(
-        _ id: MemberID, _ address: RequestToken, _ deadline: Instant, _ context: MemberContext
-    ) throws(EtcdError) {
+    /// Checks a promotion and appends it to the log. This member must be a leader that has applied all earlier changes.
+    private func promote(_ id: MemberID, for request: PendingRequest, _ context: MemberContext) throws(EtcdError) {
         guard let member = context.applier.cluster[id] else { throw .memberNotFound }
         guard member.isLearner else { throw .memberNotLearner }
         let progress = context.node.status.progress
         guard let learner = progress[id], let own = progress[context.localID],
             Double(learner.match.rawValue) >= Double(own.match.rawValue) * Self.readyFraction
         else { throw .learnerNotReady }
-        if context.configuration.strictReconfigurationCheck, !context.applier.cluster.isReadyToPromote(id) {
-            context.log(
-                .warn, "rejecting member promote request; not enough healthy members",
-                ["local-member-id": "\(context.localID)", "requested-member-promote-id": "\(id)"])
-            throw .notEnoughStartedMembers
+        if context.configuration.strictReconfigurationCheck {
+            try ReconfigurationCheck.checkAsLeader(.promote(id), context)
         }
         let json = JSON.object([
             .init("id", .number(String(id.rawValue))), .init("peerURLs", .null), .init("isPromote", .bool(true)),
         ])
-        try propose(
-            ConfChange(type: .addNode, nodeID: id, context: Array(json.text.utf8)), .promoted, address, deadline,
-            context)
+        var change = ConfChange(type: .addNode, nodeID: id, context: Array(json.text.utf8))
+        change.id = context.ids.next()
+        do throws(ProposalError) { try context.node.propose(change) } catch {
+            throw EtcdError(.unavailable, "etcdserver: \(error)")
+        }
+        let stage: PendingRequest.Stage = .membershipChange(
+            proposal: change.id, since: context.now, answer: .promoted, isProposed: true)
+        context.awaitApply(PendingRequest(request.address, stage, until: request.deadline))
     }
 
     private func countRefusedPromotion(_ error: EtcdError, _ context: MemberContext) {
@@ -128,179 +179,28 @@ struct Reconfiguration {
         }
     }
 
-    // MARK: 2. The strict check
-
-    private func checkAddition(isLearner: Bool, _ context: MemberContext) throws(EtcdError) {
-        guard context.configuration.strictReconfigurationCheck else { return }
-        let voters = context.applier.cluster.voters
-        if !isLearner, !context.applier.cluster.isReadyToAddVoter {
-            context.log(
-                .warn, "rejecting member add request; not enough healthy members",
-                ["local-member-id": "\(context.localID)"])
-            throw .notEnoughStartedMembers
-        }
-        // When a learner is added, even voters that cannot store entries count as healthy. A learner changes no quorum,
-        // and may be meant to replace a member with a degraded disk.
-        let counted = isLearner ? voters : voters.filter { !isDown($0.id, context) }
-        guard voters.count > 1, healthyCount(counted, context) < RaftCluster.quorum(of: voters.count + 1) else {
-            return
-        }
-        context.log(
-            .warn,
-            "rejecting member add request; local member has not been connected to all peers, reconfigure breaks active "
-                + "quorum", ["local-member-id": "\(context.localID)"])
-        throw .unhealthy
-    }
-
-    private func checkRemoval(of id: MemberID, _ context: MemberContext) throws(EtcdError) {
-        guard context.configuration.strictReconfigurationCheck, context.applier.cluster[id]?.isLearner == false else {
-            return
-        }
-        if !context.applier.cluster.isReadyToRemoveVoter(id) {
-            context.log(
-                .warn, "rejecting member remove request; not enough healthy members",
-                ["local-member-id": "\(context.localID)", "requested-member-remove-id": "\(id)"])
-            throw .notEnoughStartedMembers
-        }
-        // An unreachable member may always be removed, because it is not part of the active quorum.
-        if id != context.localID, context.peers.activity(of: id) == nil { return }
-        let voters = context.applier.cluster.voters
-        let counted = voters.filter { !isDown($0.id, context) }
-        let remaining: Int = healthyCount(counted, context) - (isDown(id, context) ? 0 : 1)
-        guard remaining < RaftCluster.quorum(of: voters.count - 1) else { return }
-        context.log(
-            .warn,
-            "rejecting member remove request; local member has not been connected to all peers, reconfigure breaks "
-                + "active quorum",
-            ["local-member-id": "\(context.localID)", "requested-member-remove": "\(id)"])
-        throw .unhealthy
-    }
-
-    /// Returns whether a voter is unable to store entries, although it may be connected.
-    private func isDown(_ id: MemberID, _ context: MemberContext) -> Bool {
-        id == context.localID
-            ? context.health.own.isDown : context.health.isDown(id, among: context.node.configuration.voters.ids)
-    }
-
-    /// Returns how many of `members` have been connected for at least `healthInterval`. This member always counts.
-    private func healthyCount(_ members: [ClusterMember], _ context: MemberContext) -> Int {
-        members.count { member in
-            member.id == context.localID
-                || context.peers.activity(of: member.id).map { context.now - $0 >= Self.healthInterval } ?? false
-        }
-    }
-
-    // MARK: 3. Proposals
-
-    private mutating func propose(
-        _ change: ConfChange, _ answer: PendingRequest.MembershipAnswer, _ address: RequestToken,
-        _ deadline: Instant, _ context: MemberContext
-    ) throws(EtcdError) {
-        var change = change
-        change.id = context.ids.next()
-        let isProposed = try submit(change, context)
-        if !isProposed { waiting.append(change) }
-        let stage: PendingRequest.Stage = .membershipChange(
-            proposal: change.id, since: context.now, answer: answer, isProposed: isProposed)
-        context.awaitApply(PendingRequest(address, stage, until: deadline))
-    }
-
-    /// Hands a membership change to raft.
-    /// - Returns: False if raft can accept the change only later.
-    /// - Throws: The error for the client if raft will never accept the change.
-    private func submit(_ change: ConfChange, _ context: MemberContext) throws(EtcdError) -> Bool {
-        do throws(ProposalError) {
-            try context.node.propose(change)
-            return true
-        } catch {
-            switch error {
-            case .noLeader, .transferInProgress: return false
-            default: throw EtcdError(.unavailable, "etcdserver: \(error)")
-            }
-        }
-    }
-
-    /// Proposes the membership changes and learner promotions that have waited for a leader. The member calls this in
-    /// each iteration of its loop.
-    mutating func submitWaiting(_ context: MemberContext) {
-        guard context.hasLeader else { return }
-        submitPromotions(context)
-        submitChanges(context)
-        checkInvariants()
-    }
-
-    private mutating func submitPromotions(_ context: MemberContext) {
-        let promotions = promotions
-        self.promotions = []
-        for number in promotions {
-            guard let (client, learner, token) = forwarded[number] else { continue }
-            guard context.node.isLeader else {
-                context.outgoing.promotions.append(
-                    ForwardedPromotion(number: number, learner: learner, leader: context.node.leader, token: token))
-                context.pending.move(client, to: .promotion(number: number, isSent: true))
-                continue
-            }
-            forwarded[number] = nil
-            guard let request = context.resume(client) else { continue }
-            do throws(EtcdError) { try promote(learner, request.address, request.deadline, context) } catch {
-                countRefusedPromotion(error, context)
-                context.refuse(request, error)
-            }
-        }
-        assert(self.promotions.isEmpty, "a promotion waits although there is a leader")
-    }
-
-    private mutating func submitChanges(_ context: MemberContext) {
-        if let proposed, context.proposals.awaitingApply.contains(proposed) { return }
-        proposed = nil
-        // A new leader drops membership changes until it has applied the entries of earlier terms.
-        guard context.hasAppliedOwnTerm else { return }
-        while let change = waiting.first {
-            guard let client = context.proposals.awaitingApply.client(change.id),
-                case .membershipChange(_, let since, let answer, _)? = context.pending[client]?.stage
-            else {
-                waiting.removeFirst()
-                continue
-            }
-            do throws(EtcdError) {
-                guard try submit(change, context) else { return }
-                waiting.removeFirst()
-                proposed = change.id
-                return context.pending.move(
-                    client, to: .membershipChange(proposal: change.id, since: since, answer: answer, isProposed: true))
-            } catch {
-                waiting.removeFirst()
-                if let request = context.resume(proposal: change.id, type: .confChange) {
-                    context.refuse(request, error)
-                }
-            }
-        }
-    }
-
     /// Drops the queued membership changes whose requests have ended, and retries the learner promotions that did not
     /// reach a leader. The member calls this once a tick. Takes O(waiting).
     mutating func retry(_ context: MemberContext) {
-        waiting.removeAll { !context.proposals.awaitingApply.contains($0.id) }
-        promotions.removeAll { forwarded[$0] == nil }
+        context.membershipChanges.dropEnded(context)
+        unsentPromotions.removeAll { promotions[$0] == nil }
         for number in exchange(&failedPromotions, with: []) {
-            guard let client = forwarded[number]?.id else { continue }
+            guard let client = promotions[number]?.client else { continue }
             context.pending.move(client, to: .promotion(number: number, isSent: false))
-            promotions.append(number)
+            unsentPromotions.append(number)
         }
         checkInvariants()
     }
 
     /// Forgets a learner promotion whose request has ended.
-    mutating func removePromotion(_ number: UInt64) { forwarded[number] = nil }
+    mutating func removePromotion(_ number: UInt64) { promotions[number] = nil }
 
     private func checkInvariants() {
-        assert(promotions.allSatisfy { forwarded[$0] != nil }, "a promotion would be forwarded for no client")
-        assert(waiting.allSatisfy { $0.id != proposed }, "a change would be proposed twice")
-        assert(Set(waiting.map(\.id)).count == waiting.count, "a change waits twice")
-        assert(Set(promotions).count == promotions.count, "a promotion would be forwarded twice")
+        assert(unsentPromotions.allSatisfy { promotions[$0] != nil }, "a promotion would be forwarded for no client")
+        assert(Set(unsentPromotions).count == unsentPromotions.count, "a promotion would be forwarded twice")
     }
 
-    // MARK: 4. Applied changes
+    // MARK: 3. Applied changes
 
     /// Applies a committed membership change to the member list, and then to raft. An invalid change is passed to raft
     /// with no member ID, so it has no effect. A change that the backend already holds is skipped, because raft was
@@ -331,10 +231,13 @@ struct Reconfiguration {
             refusal = error
             change.nodeID = .none
         }
+        let formerVoters: [MemberID] = context.node.configuration.voters.ids
+        let wasLeader: Bool = context.node.isLeader
         do { context.confState = try context.node.applyConfChange(change) } catch {
             throw MemberError(
                 .corruption, "entry \(entry.index) changes the configuration in an impossible way: \(error)")
         }
+        context.health.votersChanged(from: formerVoters, to: context.node.configuration.voters.ids, isLeader: wasLeader)
         assert(
             change.type == .updateNode
                 || context.confState.voters.contains(change.nodeID)
@@ -409,7 +312,7 @@ struct Reconfiguration {
             ["data-dir": context.configuration.dataDirectory])
     }
 
-    // MARK: 5. Responses
+    // MARK: 4. Responses
 
     /// Answers the client of the change with this ID, which has been applied or refused.
     private func answer(_ id: UInt64, _ refusal: MembershipError?, _ context: MemberContext) {
@@ -427,19 +330,19 @@ struct Reconfiguration {
 
     /// Handles the leader's decision on a forwarded promotion.
     mutating func forwardedAnswer(_ number: UInt64, _ error: EtcdError?, _ context: MemberContext) {
-        assert(!promotions.contains(number), "promotion \(number) has not been forwarded yet")
+        assert(!unsentPromotions.contains(number), "promotion \(number) has not been forwarded yet")
         if let error, error == .timeout || error == .notLeader || error.code == .unknown {
             return failedPromotions.append(number)
         }
-        guard let (client, learner, _) = forwarded.removeValue(forKey: number),
-            let address = context.resume(client)?.address
+        guard let promotion = promotions.removeValue(forKey: number),
+            let address = context.resume(promotion.client)?.address
         else { return }
         if let error { return context.responses.refuse(address, error) }
         var response = Etcdserverpb_MemberPromoteResponse()
         response.header = context.clusterHeader
         response.members = context.listedMembers
         // The leader's answer may arrive before this member has applied the promotion.
-        for i in response.members.indices where response.members[i].id == learner.rawValue {
+        for i in response.members.indices where response.members[i].id == promotion.learner.rawValue {
             response.members[i].isLearner = false
         }
         context.answer(response, to: address)

@@ -104,6 +104,7 @@ struct PeerMessages {
         }
         var message = message
         if let readable { message.entries = readable }
+        if context.membershipChanges.intercept(&message, context) { return }
         context.leaderLease.receive(&message, context)
         do throws(StepError) {
             try context.node.step(message)

@@ -73,6 +73,7 @@ package struct RaftNode {
     var stableIndex: LogIndex { raw.stableIndex }
     package var configuration: MembershipConfig { raw.configuration }
     package var status: Status { raw.status }
+    var acceptsConfChange: Bool { raw.acceptsConfChange }
 
     /// Whether the WAL thread has finished the work with this number.
     func isDurable(_ sequence: UInt64) -> Bool { sequence <= durable }

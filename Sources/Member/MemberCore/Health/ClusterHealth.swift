@@ -56,6 +56,15 @@ struct ClusterHealth {
         voters.firstIndex(of: member).map { quorum.down >> $0 & 1 != 0 } ?? false
     }
 
+    /// Keeps ``isDown(_:among:)`` from naming the wrong voter after a membership change has shifted their positions. A
+    /// follower does not know to which voters the last heartbeat referred, so it counts none as down until the next.
+    mutating func votersChanged(from former: [MemberID], to voters: [MemberID], isLeader: Bool) {
+        guard former != voters else { return }
+        var down: UInt32 = 0
+        for (place, id) in voters.enumerated() where isLeader && isDown(id, among: former) { down |= 1 << place }
+        quorum.down = down
+    }
+
     /// Drops the followers' health reports that are older than `limit`. The member calls this once a tick.
     mutating func expireReports(olderThan limit: Duration, at now: Instant) {
         reports.removeAll { now - $0.time >= limit }

@@ -60,9 +60,13 @@ extension Member {
             return .timeout
         case .readIndex, .ownLeadership, .rightsToLeaseKeys:
             context.metrics.readIndexesFailed += 1
+            switch request.body {
             // In etcd, listing alarms is a proposal, which fails with `deadlineExceeded` if there is no leader.
-            if case .alarm? = request.body, !context.hasLeader { return .deadlineExceeded }
-            return .timeout
+            case .alarm?: return context.hasLeader ? .timeout : .deadlineExceeded
+            case .memberAdd?, .memberRemove?: return recordFailedProposal(since: context.now, isProposed: false)
+            case .memberPromote?: return context.hasLeader ? .timeout : .noLeader
+            default: return .timeout
+            }
         case .recentState(let limit):
             context.metrics.boundedReadsRefused += 1
             let reason = context.hasLeader ? "no confirmation came in time" : "it knows no leader that could confirm it"

@@ -40,7 +40,9 @@ extension Member {
                     else { throw error }
                     return awaitReadIndex(request, address, deadline, isAuthorized: false)
                 }
-                if needsNewestUsers(request) { return awaitReadIndex(request, address, deadline) }
+                if try Reconfiguration.needsReadIndex(request.body, context) || needsNewestUsers(request) {
+                    return awaitReadIndex(request, address, deadline)
+                }
             }
             if let limit = request.maxStaleness, request.body.readsKeys {
                 if limit > .zero { return acceptBounded(request, limit: limit, address, deadline) }
@@ -210,7 +212,7 @@ extension Member {
         case .lease(let lease) where lease.wantsKeys && context.applier.store.isWriting: rounds.enqueue(read, context)
         case .lease: leases.answer(LeaseWaiter(read), context)
         case .downgrade(let message): try versions.downgrade(message, to: read.address, read.deadline, context)
-        // This request has waited only to be checked against the newest users and roles, so it is dispatched now.
+        // This request has waited only to be checked against the newest users or members, so it is dispatched now.
         case _ where body.isChange || body.isAdministrative:
             guard read.deadline > context.now else { throw .timeout }
             var request = ClientRequest(

@@ -320,7 +320,7 @@ package final class Member {
         let hasWork =
             hasWorkForWatches || !entries.isEmpty && !isBackendAtBound && !isMembershipChangeHeld
             || hasReleasableRequests || hasLateRequests || leases.hasWork
-            || leases.hasUnfinishedLists || admission.awaitingTokens.hasReady(applied: context.appliedIndex.rawValue)
+            || leases.hasUnfinishedLists || hasDecidedTokens
             || admission.awaitingBudget.hasReadyParty && isWriteBudgetOpen || reserve?.hasWork(context) == true
         if hasWork { return context.now }
         // An `Array` would cost each iteration an allocation.

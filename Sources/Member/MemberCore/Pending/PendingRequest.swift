@@ -8,7 +8,7 @@ package struct PendingRequest: Sendable {
     package enum Stage: Sendable {
         /// The request waits until the member's state allows it; see ``MemberState``.
         case memberState(hasClientDeadline: Bool)
-        /// The request waits until the member has applied the entry that created its token.
+        /// The request waits until the member has applied the entry that created its token, or a read index.
         case token
         /// The write waits until fewer writes are in flight, or for its tenant's rate; see ``WritesAwaitingBudget``.
         case writeBudget(since: Instant)

@@ -13,6 +13,8 @@ package struct LinearizableReads {
 
     private struct Round {
         var id: UInt64
+        /// The rounds are numbered from 1, in the order in which they begin.
+        var number: UInt64
         var started: Instant
         var reads: [PendingID]
     }
@@ -22,7 +24,7 @@ package struct LinearizableReads {
     /// The unanswered read index requests, oldest first, each with the reads that wait for it.
     private var rounds: [Round] = []
     /// The groups of reads that have their read index and wait for it to be applied, in ascending order of index.
-    private var confirmed: [(index: LogIndex, started: Instant, reads: [PendingID])] = []
+    private var confirmed: [(index: LogIndex, number: UInt64, started: Instant, reads: [PendingID])] = []
     /// The number of read indexes that have arrived since the last call of ``takeConfirmed(where:)``.
     private var unofferedRounds = 0
     /// The send time of the newest read index request whose index has been applied, or nil before the first. The
@@ -30,6 +32,11 @@ package struct LinearizableReads {
     package private(set) var stateAsOf: Instant?
     /// The number of read index requests that were still unanswered when the next one was sent.
     package private(set) var slowRounds: UInt64 = 0
+    /// The number of the newest round whose read index has been applied, or 0 before the first.
+    private(set) var appliedRound: UInt64 = 0
+    private var lastRound: UInt64 = 0
+    /// The last result of ``requestRound()``.
+    private var requestedRound: UInt64 = 0
 
     package init() {}
 
@@ -38,6 +45,13 @@ package struct LinearizableReads {
     }
 
     package mutating func enqueue(_ read: PendingID) { queued.append(read) }
+
+    /// Asks for a round on behalf of a waiter that stays in a queue of its own.
+    /// - Returns: The value of `appliedRound` from which the member has applied everything that is committed now.
+    mutating func requestRound() -> UInt64 {
+        requestedRound = lastRound + 1
+        return requestedRound
+    }
 
     /// Whether a read index has arrived that is not applied yet.
     var hasConfirmedRound: Bool { !confirmed.isEmpty }
@@ -49,7 +63,7 @@ package struct LinearizableReads {
     /// or the last one has timed out.
     /// - Parameter isWanted: Whether reads outside this queue need a read index too.
     package func needsRound(at now: Instant, isWanted: Bool = false) -> Bool {
-        let isWanted = isWanted || !queued.isEmpty
+        let isWanted = isWanted || !queued.isEmpty || requestedRound > confirmed.last?.number ?? appliedRound
         guard let round = rounds.last else { return isWanted }
         assert(now >= round.started, "the round begins in the future")
         return now - round.started >= Self.retryInterval && (isWanted || rounds.contains { !$0.reads.isEmpty })
@@ -63,7 +77,8 @@ package struct LinearizableReads {
         var reads: [PendingID] = []
         reads.append(contentsOf: queued)
         queued.removeAll(keepingCapacity: true)
-        rounds.append(Round(id: id, started: now, reads: reads))
+        lastRound += 1
+        rounds.append(Round(id: id, number: lastRound, started: now, reads: reads))
         guard rounds.count > Self.roundLimit else { return }
         let oldest: Round = rounds.removeFirst()
         rounds[0].reads.insert(contentsOf: oldest.reads, at: 0)
@@ -77,7 +92,8 @@ package struct LinearizableReads {
         rounds.removeSubrange(...place)
         assert(confirmed.last.map { $0.started <= finished.started } ?? true, "the round began before a confirmed one")
         // Read indexes never decrease, except from a faulty peer; waiting longer is harmless.
-        confirmed.append((max(index, confirmed.last?.index ?? .zero), finished.started, finished.reads))
+        confirmed.append(
+            (max(index, confirmed.last?.index ?? .zero), finished.number, finished.started, finished.reads))
         unofferedRounds += 1
     }
 
@@ -89,6 +105,7 @@ package struct LinearizableReads {
             readable.append(contentsOf: next.reads)
             assert(stateAsOf.map { $0 <= next.started } ?? true, "the state would become older")
             stateAsOf = next.started
+            appliedRound = next.number
             confirmed.removeFirst()
         }
         assert(confirmed.allSatisfy { $0.index > applied }, "a read waits although its read index has been applied")

@@ -21,6 +21,8 @@ struct ReadRounds {
     var hasAppliedReadIndex: Bool { linearizable.stateAsOf != nil }
     /// The time before which every acknowledged write is in this member's state, or nil before the first read index.
     var stateAsOf: Instant? { linearizable.stateAsOf }
+    /// The number of the newest read index request whose index has been applied.
+    var appliedRound: UInt64 { linearizable.appliedRound }
     /// The earliest time at which a read with a staleness limit has to be refused.
     var nextDeadline: Instant? { bounded.nextDeadline }
 
@@ -30,6 +32,10 @@ struct ReadRounds {
     mutating func enqueue(_ read: consuming PendingRequest, _ context: MemberContext) {
         linearizable.enqueue(context.pending.insert(read))
     }
+
+    /// Asks for a read index on behalf of a waiter that stays in a queue of its own.
+    /// - Returns: The value of `appliedRound` from which the member has applied everything that is committed now.
+    mutating func requestRound() -> UInt64 { linearizable.requestRound() }
 
     /// Lets a request from `takeUnconfirmed` wait for the next read index.
     mutating func requeue(_ id: PendingID) { linearizable.enqueue(id) }

@@ -29,6 +29,8 @@ package final class Member {
     var leases: Leases
     var watches = EventFeed()
     var quietSinks = QuietSinks()
+    /// The event loops that wait for the cluster's revision, each with the read index round that confirms it.
+    var sinksAwaitingRevision: [(sink: SinkID, round: UInt64)] = []
     /// The auth revision and setting that were last reported to the watches. If it is nil, they are reported again even
     /// if unchanged.
     var accessOfWatches: (revision: UInt64, isEnabled: Bool)?

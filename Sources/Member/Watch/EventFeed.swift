@@ -22,6 +22,9 @@ public enum FeedRequest: Sendable, Equatable {
     /// Requests older changes, for watches that are behind. The case is indirect so that it does not enlarge every
     /// client request.
     indirect case changes(HistoryRead)
+    /// Requests the store's revision after a read index. The member answers each such request with
+    /// ``FeedMessage/confirmedRevision(_:)``, however long it lacks a leader, so a hub sends one at a time.
+    case confirmRevision
     /// Unsubscribes from new changes.
     case leave
 }
@@ -76,6 +79,8 @@ public enum FeedMessage: Sendable {
     case changes(EventBatch)
     /// The answer to ``FeedRequest/changes(_:)`` if the changes up to this revision have been compacted.
     case compacted(Int64)
+    /// The answer to ``FeedRequest/confirmRevision``. The cluster had no later revision when it was requested.
+    case confirmedRevision(Int64)
 }
 
 /// The member's side of watches. It sends the store's new changes to the event loops that serve watches, and reads
@@ -157,6 +162,7 @@ public struct EventFeed: Sendable {
                     sink: sink, batch: batch, bytes: read.bytes, slice: KeyValueStore.eventSlice / parts,
                     slicesLeft: read.slices * parts))
             return nil
+        case .confirmRevision: preconditionFailure("only the member can wait for a read index")
         case .leave:
             subscribers.removeAll { $0 == sink }
             reads.removeAll { $0.sink == sink }

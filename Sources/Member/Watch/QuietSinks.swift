@@ -32,7 +32,7 @@ public struct QuietSinks: Sendable {
             if !range.isEmpty, sinks[sink].ranges?.insert(range).inserted == true { index.insert(range, sink) }
             if sinks[sink].ranges?.count ?? 0 > Self.rangeLimit { replaceRanges(of: sink, by: nil) }
         case .leave: replaceRanges(of: sink, by: [])
-        case .revision, .changes: break
+        case .revision, .changes, .confirmRevision: break
         }
     }
 

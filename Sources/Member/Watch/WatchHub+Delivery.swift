@@ -43,6 +43,7 @@ extension WatchHub {
             publish(batch, reserve)
         case .changes(let batch): read(batch)
         case .compacted(let revision): readFailed(compacted: revision)
+        case .confirmedRevision(let revision): cancelWatches(aheadOf: revision)
         }
     }
 

@@ -111,6 +111,7 @@ extension WatchHub {
         }
         streams[stream]?.watchers[id] = number
         place(number)
+        checkStart(of: number, current: current)
         if limits.has(.eventsBeforeCreated) {
             work()
             confirm(id, on: stream, current)

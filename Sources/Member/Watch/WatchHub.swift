@@ -43,6 +43,7 @@ public struct WatchHub: Sendable {
     var index = RangeIndex()
     /// Watches that start at a revision that has not been reached yet, ordered by that revision.
     var future = IndexedPriorityQueue<Int64>()
+    var ahead: WatchesAhead = WatchesAhead()
     /// Watches that catch up, in the order in which they are served. While there are tenants, it holds only those that
     /// `history` was read for.
     var lagging = WatcherQueue()
@@ -323,6 +324,7 @@ public struct WatchHub: Sendable {
         case .unadmitted(let position, let party): parties[Int(party)].unadmitted.remove(position: position)
         case .none: break
         }
+        ahead.remove(number)
         streams[watcher.stream]?.watchers[watcher.id] = nil
         releaseGroup(watcher.group)
         watchers[number] = nil

@@ -201,7 +201,9 @@ extension ClientRequest {
     fileprivate func mayExceedLimit(in state: MemberState) -> Bool {
         if case .hold = state.admission(of: self) { return false }
         switch body {
-        case .cancel, .withdraw, .probe(false), .watch(.changes), .watch(.leave), .status, .rangePart: return true
+        case .cancel, .withdraw, .probe(false), .watch(.changes), .watch(.confirmRevision), .watch(.leave), .status,
+            .rangePart:
+            return true
         default: return false
         }
     }

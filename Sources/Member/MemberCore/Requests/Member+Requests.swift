@@ -187,6 +187,7 @@ extension Member {
         let isEarly = context.configuration.has(.readBeforeApplied)
         let readable = rounds.takeReadable(applied: isEarly ? context.node.lastIndex : context.node.applied)
         if rounds.hasAppliedReadIndex { context.startup = .caughtUp }
+        reportConfirmedRevision()
         for id in readable + rounds.takeEarlyRenewals(context) {
             guard let read = context.resume(id) else { continue }
             do throws(EtcdError) { try continueAfterReadIndex(read) } catch { context.refuse(read, error) }
@@ -345,7 +346,7 @@ extension ClientRequest.Body {
     /// Whether the request concerns only existing watches. It then needs no token, because a watch outlives its token.
     fileprivate var concernsExistingWatches: Bool {
         switch self {
-        case .watch(.revision(_, range: nil, _)), .watch(.changes), .watch(.leave): true
+        case .watch(.revision(_, range: nil, _)), .watch(.changes), .watch(.confirmRevision), .watch(.leave): true
         default: false
         }
     }

@@ -10,6 +10,7 @@ internal import Platform
 // These methods handle watch requests, and publish changes to the watches. See `EventFeed`.
 extension Member {
     func accept(_ feed: FeedRequest, _ request: ClientRequest, from sink: SinkID) {
+        if case .confirmRevision = feed { return sinksAwaitingRevision.append((sink, rounds.requestRound())) }
         if case .revision(let id, let range, _) = feed, let refusal = refusal(of: range, request) {
             return context.responses.report(.answer(refusal, to: id, context.header), to: sink)
         }
@@ -25,6 +26,15 @@ extension Member {
         let report: FeedMessage? = watches.receive(feed, from: sink, context.applier.store, header: context.header)
         reportTenants()
         if let report { context.responses.report(report, to: sink) }
+    }
+
+    /// Tells the store's revision to the event loops whose read index has been applied.
+    func reportConfirmedRevision() {
+        while let (sink, round) = sinksAwaitingRevision.first, round <= rounds.appliedRound {
+            sinksAwaitingRevision.removeFirst()
+            releasePublications(to: sink)
+            context.responses.report(.confirmedRevision(context.applier.store.currentRevision), to: sink)
+        }
     }
 
     /// Tells the event loops with watches the tenants, unless they know them.

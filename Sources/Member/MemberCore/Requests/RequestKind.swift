@@ -18,7 +18,8 @@ package enum RequestKind: Sendable, CaseIterable {
     /// Classifies a request. The switch has no default, so that a new kind of request cannot be left out.
     package init(_ request: ClientRequest) {
         switch request.body {
-        case .probe(false), .cancel, .withdraw, .watch(.changes), .watch(.leave): self = .housekeeping
+        case .probe(false), .cancel, .withdraw, .watch(.changes), .watch(.confirmRevision), .watch(.leave):
+            self = .housekeeping
         case .probe(true): self = .readiness
         case .status, .auth(.localAdministrator): self = .status
         case .range, .rangeStream, .rangePart, .txn, .put, .deleteRange, .compaction, .leaseGrant, .leaseRevoke,

@@ -263,7 +263,8 @@ final class WatchStreams<Connection: CallConnection> {
                 if case .refused(let reason, _) = answer, let stream = streams[request.stream], stream.call != nil {
                     self.report(.refused(reason, stream.client.origin))
                 }
-            case .permitted, .accessChanged, .tenantsChanged, .published, .changes, .compacted: break
+            case .permitted, .accessChanged, .tenantsChanged, .published, .changes, .compacted, .confirmedRevision:
+                break
             }
             hub.receive(report, reserve: reserve)
         }

@@ -67,8 +67,12 @@ final class WatchFeeds {
         self.fragmentBytes = fragmentBytes
     }
 
-    func attach(_ watcher: Watcher) {
-        let usable: WatchFeed? = feeds[watcher.subject]?.filter { $0.next <= watcher.next }.max { $0.next < $1.next }
+    /// Lets a watcher get its events from the newest feed that has them all.
+    /// - Parameter isAhead: whether the watcher starts at a future revision. It then shares only a feed with the same
+    ///   start, because the member must see that revision to cancel a watch from before a restore.
+    func attach(_ watcher: Watcher, isAhead: Bool = false) {
+        let usable: WatchFeed? = feeds[watcher.subject]?
+            .filter { isAhead ? $0.next == watcher.next : $0.next <= watcher.next }.max { $0.next < $1.next }
         let feed: WatchFeed = usable ?? WatchFeed(watcher.subject, from: watcher.next, in: self)
         if usable == nil { feeds[watcher.subject, default: []].append(feed) }
         feed.add(watcher)
@@ -235,7 +239,9 @@ final class WatchFeed {
     private func cancelled(_ response: Etcdserverpb_WatchResponse) {
         let answer: EtcdError? = EtcdError.recognized(cancelReason: response.cancelReason)
         if answer?.isStaleLogin == true { return endStreams(Self.stale) }
-        dissolve(as: response, keepingFrom: response.compactRevision == 0 ? nil : response.compactRevision)
+        // A compacted revision below `next` means that the watch starts far ahead of the cluster, and so do the
+        // watches of all its clients.
+        dissolve(as: response, keepingFrom: response.compactRevision < next ? nil : response.compactRevision)
     }
 
     /// Cancels the clients' watches that share this watch at the member, but leaves the clients' streams open.

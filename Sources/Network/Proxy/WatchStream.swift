@@ -149,7 +149,7 @@ final class WatchStream: ProxiedCall {
                 $0.watchID = id
                 $0.created = true
             }.bytes)
-        feeds.attach(watcher)
+        feeds.attach(watcher, isAhead: next - 1 > header.revision)
     }
 
     private func refuse(_ reason: String, _ header: Etcdserverpb_ResponseHeader) {

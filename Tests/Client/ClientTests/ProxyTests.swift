@@ -104,6 +104,24 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
         }
     }
 
+    /// The proxy must neither merge such a watch into that of the current revision, nor open it again and again.
+    @Test(.timeLimit(.minutes(2))) func aWatchFarAheadEndsAsCompacted() async throws {
+        try await withCluster(.martlet) { members, direct in
+            try await Front.run("grpc-proxy", before: members) { front, client in
+                let current = collect(try await client.watch("k"))
+                let waiting = collect(try await client.watch("k", from: .max - 2))
+                for reader in [direct, client] {
+                    #expect(
+                        await code { for try await _ in try await reader.watch("k", from: 200_000) {} } == .compacted)
+                }
+                try await direct.put("k", "")
+                try await eventually { current.revisions.value == [2] }
+                #expect(try await front.watches == [2, 0])
+                for watcher in [current, waiting] { watcher.task.cancel() }
+            }
+        }
+    }
+
     @Test func aClientThatDoesNotReadDelaysNobodyAndLosesNothing() async throws {
         try await withCluster(.martlet) { members, direct in
             try await Front.run("grpc-proxy", before: members) { front, client in

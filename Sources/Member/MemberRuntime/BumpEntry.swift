@@ -6,11 +6,11 @@ internal import RaftCore
 /// The log entry by which a start records that it bumps the revision, so that the next start can finish the bump after
 /// a crash. Format: docs/formats/wal.md, "A forced start".
 ///
-/// The entry is a compaction at the new revision, without the header that every proposed request has. Applied in the
+/// The entry is a compaction at the new revision, without the ID that every proposed request has. Applied in the
 /// ordinary way, by any program, it has no effect, because that revision lies in the future.
 struct BumpEntry {
-    /// The largest size of the entry's data: two tags, a length and a varint.
-    private static let maxBytes: Int = 13
+    /// The largest size of the entry's data: the revision's varint, with the tags and lengths.
+    private static let maxBytes: Int = 16
 
     let revision: Int64
 
@@ -35,6 +35,9 @@ struct BumpEntry {
         Wire.appendVarintField(1, UInt64(revision), to: &compaction)
         var request: [UInt8] = []
         Wire.appendBytesHeader(InternalRequest.Kind.compaction.rawValue, count: compaction.count, to: &request)
-        return request + compaction
+        request += compaction
+        // The header is empty. etcd panics at a request that has none.
+        Wire.appendBytesHeader(InternalRequest.headerField, count: 0, to: &request)
+        return request
     }
 }

@@ -12,8 +12,8 @@ internal import Platform
 internal import RaftCore
 
 /// Creates the data directory of one initial member of a new cluster from a snapshot. Set the properties, and then call
-/// `run`. Without `useDefaultBump`, the IDs and rows are the same as etcdutl's, so each member may be restored by either
-/// tool.
+/// `run`. Without `useDefaultBump`, the IDs and rows are the same as etcdutl's, so each member may be restored by
+/// either tool.
 package struct Restore {
     package var name: String = "default"
     package var dataDirectory: String

@@ -154,8 +154,11 @@ import Testing
         }
         // The control: had the last member forgotten what it was asked for at the end, that would have been found.
         let doubtful = Set(history.filter { $0.completion == nil && $0.action == .delete }.map(\.key))
+        // The revisions show the loss of a value only if its write was acknowledged.
+        let acknowledged = Set(history.filter(\.changedKey).compactMap(\.writtenValue))
         let last = history.indices.last {
-            if case .read(.some) = history[$0].completion?.answer { !doubtful.contains(history[$0].key) } else { false }
+            guard case .read(let seen?) = history[$0].completion?.answer else { return false }
+            return acknowledged.contains(seen.value) && !doubtful.contains(history[$0].key)
         }
         guard let last else {
             Issue.record("the reads at the end show nothing")

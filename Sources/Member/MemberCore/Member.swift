@@ -77,7 +77,7 @@ package final class Member {
         commits = BackendCommits(configuration, now: now)
         messages = PeerMessages(configuration)
         identity = IdentityAgreement(restored)
-        loneBootstrap = LoneBootstrap(restored, configuration)
+        loneBootstrap = LoneBootstrap(restored)
         log = LogHealth(file: restored.logFile, now: now)
         health = OwnHealth(configuration)
         ticks = TickSchedule(

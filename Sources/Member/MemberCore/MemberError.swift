@@ -22,8 +22,9 @@ public struct MemberError: Error, Sendable, Equatable, CustomStringConvertible {
 
     public var kind: Kind
     public var description: String
-    /// The path of an empty file that has to be created before the process ends, so that the next start is refused too.
-    package var marker: String?
+    /// Whether another cluster has called this member as its own. That has to be stored before the process ends, so
+    /// that the next start is refused too.
+    package var isDisplacement: Bool = false
 
     public init(_ kind: Kind, _ description: String) {
         self.kind = kind

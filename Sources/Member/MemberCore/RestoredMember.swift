@@ -18,6 +18,8 @@ package struct RestoredMember {
     package var logFile: String
     /// Whether an earlier run has found damage in the backend file, which has not been replaced since.
     package var wasDamaged: Bool = false
+    /// Whether the member has bootstrapped a cluster of one, in this run or an earlier one; see `LoneBootstrap`.
+    package var hasBootstrappedAlone: Bool = false
     /// What the member has stored about the identity of its cluster.
     package var identity: IdentityRecord
     /// The random part of the identity that the member proposes if its cluster has none.

@@ -186,7 +186,7 @@ package struct Bootstrapper {
                 "\(configuration.backendPath) holds the state up to entry \(applier.backend.consistentIndex), but there "
                     + "is no log in \(walDirectory); restore the log, or start from a snapshot")
         }
-        try forgetIdentity()
+        try resetIdentity()
         let log: WriteAheadLog
         do {
             log = try WriteAheadLog.create(

@@ -15,6 +15,7 @@ final class MemberDriver {
     private let core: Member
     private let clock: any Clock
     private let disk: any Disk
+    private let configuration: MemberConfiguration
     private let logger: Logger
     let logThread: FlatCombiner<WALWriter, WALWork>
     private let backendThread: WorkerThread<BackendWriter.Work>
@@ -49,6 +50,7 @@ final class MemberDriver {
         self.core = core
         clock = platform.clock
         disk = platform.disk
+        self.configuration = configuration
         self.logger = logger
         self.onReady = onReady
         self.onFailure = onFailure
@@ -189,14 +191,14 @@ final class MemberDriver {
         }
         if let failure = output.failure {
             hasFailed = true
-            if let marker = failure.marker { create(marker) }
+            if failure.isDisplacement { recordDisplacement() }
             onFailure(failure)
         }
     }
 
-    /// Creates a marker file on this thread, because the process ends after a failure without waiting for the others.
-    private func create(_ marker: String) {
-        do throws(DiskError) { try disk.createMarker(marker) } catch {
+    /// Writes on this thread, because the process ends after a failure without waiting for the other threads.
+    private func recordDisplacement() {
+        do throws(DiskError) { try configuration.recordDisplacement(on: disk) } catch {
             logger.error("failed to record why the member must not start again", metadata: ["error": "\(error)"])
         }
     }

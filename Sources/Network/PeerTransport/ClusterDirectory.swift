@@ -44,7 +44,7 @@ package struct ClusterDirectory: Sendable {
         }
     }
 
-    private static func cluster(in response: ReceivedResponse) -> JoinedCluster? {
+    static func cluster(in response: ReceivedResponse) -> JoinedCluster? {
         guard response.status == 200, let text = response.headers.first(name: PeerHeader.clusterID),
             let id = UInt64(text, radix: 16), let members = Self.members(response.body), !members.isEmpty
         else { return nil }

@@ -16,7 +16,6 @@ final class IdentityExchange {
     private var announcing: Set<MemberID> = []
     /// The number of the last change that each peer is known to have received.
     private var delivered: [MemberID: UInt64] = [:]
-    private var hasReportedForeignCall: Bool = false
 
     init(_ core: TransportCore) { self.core = core }
 
@@ -56,21 +55,6 @@ final class IdentityExchange {
 
     private func disconnectIfForeign(_ id: MemberID) {
         if let header = received[id], isForeign(header) { core.peer(id)?.closeOutgoingStreams() }
-    }
-
-    /// Tells the member if a raft request shows that another cluster counts it as a member. One report is enough: the
-    /// member either stops, or has a reason not to that lasts for this run.
-    /// - Parameter host: The request's `Host` header, which comes from the URL under which the caller knows the member.
-    func checkCaller(_ introduction: PeerIntroduction, _ header: IdentityHeader?, host: String?) {
-        guard !hasReportedForeignCall, let from = introduction.from, core.peer(from) == nil,
-            let cluster = introduction.clusterID.flatMap({ UInt64($0, radix: 16) }).map({ ClusterID($0) })
-        else { return }
-        // A caller without history has no data that this member could lack. It was probably started with wrong flags.
-        if header?.status.hasHistory == false { return }
-        let own = core.identity
-        let namesURL = own.peerURLs.contains { PeerAddress(url: $0)?.host.lowercased() == host?.lowercased() }
-        guard namesURL || cluster == own.clusterID && introduction.to == own.localID.description else { return }
-        hasReportedForeignCall = core.report(.calledByOtherCluster(ForeignCall(member: from, cluster: cluster)))
     }
 
     // MARK: To peers

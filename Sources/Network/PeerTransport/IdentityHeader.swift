@@ -18,20 +18,40 @@ package struct IdentityHeader: Equatable, Sendable {
         self.change = change
     }
 
-    package var text: String { "\(run) \(change) \(status.hasHistory ? 1 : 0) \(status.record.text)" }
+    package var text: String { "\(run) \(change) \(status.stage.text) \(status.record.text)" }
 
     /// Parses the header's value. Returns nil if it is malformed.
     package init?(_ text: String) {
         let parts = text.split(separator: " ", maxSplits: 3)
         guard parts.count == 4, let run = UInt64(parts[0]), let change = UInt64(parts[1]),
-            ["0", "1"].contains(parts[2]), let record = IdentityRecord(parsing: parts[3].utf8)
+            let stage = IdentityStatus.Stage(parts[2]), let record = IdentityRecord(parsing: parts[3].utf8)
         else { return nil }
-        self.init(IdentityStatus(record, hasHistory: parts[2] == "1"), run: run, change: change)
+        self.init(IdentityStatus(record, stage: stage), run: run, change: change)
     }
 
     /// Finds and parses the header. Returns nil if it is missing or malformed.
     init?(in headers: HTTPHeaders) {
         guard let text = headers.first(name: PeerHeader.identity) else { return nil }
         self.init(text)
+    }
+}
+
+extension IdentityStatus.Stage {
+    fileprivate var text: String {
+        switch self {
+        case .blank: "blank"
+        case .initial(let revision): "\(revision)"
+        case .history: "history"
+        }
+    }
+
+    fileprivate init?(_ text: Substring) {
+        switch text {
+        case "blank": self = .blank
+        case "history": self = .history
+        default:
+            guard let revision = Int64(text) else { return nil }
+            self = .initial(revision: revision)
+        }
     }
 }

@@ -121,7 +121,9 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
             return
         }
         let introduction = PeerIntroduction { head.headers.first(name: $0) }
-        core.identities.checkCaller(introduction, identity, host: head.headers.first(name: "Host"))
+        if case .stream = route {
+            core.foreignCalls.check(introduction, identity, host: head.headers.first(name: "Host"))
+        }
         // This refusal precedes that of a removed member, which would make the caller give up its data.
         if isForeign { throw .identityMismatch }
         do throws(PeerRefusal) { try introduction.check(for: core.identity) } catch {

@@ -46,6 +46,7 @@ final class TransportCore {
     let idleConnections: IdleConnections
     private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
     private(set) lazy var identities: IdentityExchange = IdentityExchange(self)
+    private(set) lazy var foreignCalls: ForeignCalls = ForeignCalls(self)
     private var receivedDatabases = 0
     /// The memory budget for raft messages that are still arriving in POST requests. A `MsgSnap` counts without its
     /// database.

@@ -14,7 +14,10 @@ extension Examination {
             let id = subject.metrics?.label("server_id", of: "etcd_server_id") ?? String(subject.id, radix: 16)
             let revision = subject.status?.header.revision ?? subject.metrics?.currentRevision
             names[id] = subject.name + (revision.map { " (revision \($0))" } ?? "")
-            if let own = subject.metrics?.label("identity", of: "martlet_cluster_identity") { identities[id] = own }
+            guard let metrics = subject.metrics else { continue }
+            // A member that was restored without a majority of the others has no identity, but refuses theirs.
+            let standIn = metrics.all("martlet_cluster_foreign_members").isEmpty ? nil : "no identity yet"
+            if let own = metrics.label("identity", of: "martlet_cluster_identity") ?? standIn { identities[id] = own }
         }
         let groups = Dictionary(grouping: identities.keys) { identities[$0] ?? "" }.sorted { $0.key < $1.key }
         guard groups.count > 1 else { return nil }
@@ -25,9 +28,9 @@ extension Examination {
             severity: .error, check: "identity", subject: "",
             text: "members with one cluster ID hold the data of different clusters: " + sides.joined(separator: "; "),
             remedy: "Some members were bootstrapped or restored again without the others. An identity begins with the "
-                + "time of its creation, so the earlier one has the original data. To go back to those, stop all "
-                + "members and run `martletutl recover` on one that has them. To keep the newer data, replace the "
-                + "other members with `member replace`.")
+                + "time of its creation, so the earlier one has the original data. If the members whose data you want "
+                + "have a quorum, replace the others with `member replace`. Otherwise stop all members, and run "
+                + "`martletutl recover` on one that has those data.")
     }
 }
 

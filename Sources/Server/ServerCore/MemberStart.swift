@@ -114,7 +114,7 @@ enum MemberStart {
             var stored = identity(member, cluster)
             if let record = try? IdentityFile(settings, on: disk).read(of: member, in: cluster), record.identity != nil
             {
-                stored.header = IdentityHeader(IdentityStatus(record, hasHistory: true))
+                stored.header = IdentityHeader(IdentityStatus(record, stage: .history))
             }
             return stored
         }

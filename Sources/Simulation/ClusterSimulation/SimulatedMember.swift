@@ -23,6 +23,7 @@ package final class SimulatedMember {
     /// The clock of the member's machine.
     package let machineClock: any Clock
     package let core: Member
+    private let configuration: MemberConfiguration
     private let files: OpenFiles
     private let writer: WALWriter
     private var events: [MemberEvent] = []
@@ -91,6 +92,7 @@ package final class SimulatedMember {
         configuration: MemberConfiguration = SimulatedMember.configuration()
     ) throws(MemberError) {
         self.disk = disk
+        self.configuration = configuration
         self.clock = clock
         let machineClock = machineClock ?? clock
         self.machineClock = machineClock
@@ -161,7 +163,7 @@ package final class SimulatedMember {
         isRemoved = isRemoved || output.isRemoved
         if output.becameReady { isReady = true }
         if let error = output.failure { failure = failure ?? error }
-        if let marker = output.failure?.marker { try? disk.createMarker(marker) }
+        if output.failure?.isDisplacement == true { try? configuration.recordDisplacement(on: disk) }
         for (_, batch) in output.responses {
             watchMessages += batch.watches
             keptReceipts?.append(contentsOf: batch.receipts)

@@ -156,6 +156,20 @@ import Testing
         #expect(try cluster.run { identities($0) == former })
     }
 
+    @Test func anIdentityOfAnotherOriginIsLeftOver() throws {
+        let cluster = try SimulatedCluster(3)
+        cluster.kill(0)
+        let stale = IdentityRecord(
+            cluster: cluster[1].core.clusterID, member: cluster.id(0),
+            identity: ClusterIdentity(unixMilliseconds: 0, random: 0, origin: 7))
+        let bytes = Array(stale.text.utf8)
+        try cluster.disks[0].open(file, .truncate).write(bytes.span.bytes, at: 0)
+        try cluster.restart(0)
+        try awaitReady(0..<3, cluster)
+        #expect(identities(cluster).count == 1)
+        #expect(cluster[0].core.clusterIdentity != stale.identity)
+    }
+
     @Test func aNewLogDoesNotInheritTheIdentityOfTheFormerOne() throws {
         let cluster = try ready(1)
         let former = identities(cluster)
@@ -181,13 +195,22 @@ import Testing
 
     // MARK: A member that has bootstrapped alone
 
-    private let call = PeerReport.calledByOtherCluster(ForeignCall(member: MemberID(0xb), cluster: ClusterID(0xc)))
+    private func call(from cluster: ClusterID = ClusterID(0xc), expectsNewMember: Bool = false) -> PeerReport {
+        .calledByOtherCluster(ForeignCall(member: MemberID(0xb), cluster: cluster, expectsNewMember: expectsNewMember))
+    }
 
-    @Test func aLoneMemberThatAnotherClusterCallsStaysDown() throws {
+    @Test(arguments: [false, true]) func aLoneMemberThatAnotherClusterCallsStaysDown(hasRestarted: Bool) throws {
         let cluster = try ready(1)
+        try write(1, "k", at: 0, cluster)
+        if hasRestarted {
+            try cluster.stop(0)
+            try cluster.restart(0)
+        }
+        let caller = hasRestarted ? cluster[0].core.clusterID : ClusterID(0xc)
+        let call = call(from: caller)
         cluster[0].receive(call)
         cluster[0].iterate()
-        #expect(cluster[0].failure?.description.contains("member b of cluster c calls this member") == true)
+        #expect(cluster[0].failure?.description.contains("member b of cluster \(caller) calls this member") == true)
         cluster.crash(0, .loseUnsynced)
         let marker = "data/member/claimed-by-another-cluster"
         for _ in 0..<2 {
@@ -206,7 +229,23 @@ import Testing
     @Test(arguments: [1, 3]) func aClusterOfSeveralMembersIsNotStopped(size: Int) throws {
         let cluster = try ready(size)
         if size == 1 { _ = try ask(.memberAdd(peerURLs: ["http://new:2380"], isLearner: true), at: 0, cluster).get() }
-        cluster[0].receive(call)
+        cluster[0].receive(call())
         try write(1, "k", at: 0, cluster)
+    }
+
+    @Test func aRestartedMemberIsNotStoppedByAClusterWithAnotherID() throws {
+        let cluster = try ready(1)
+        try cluster.stop(0)
+        try cluster.restart(0)
+        cluster[0].receive(call())
+        try write(1, "k", at: 0, cluster)
+    }
+
+    @Test(arguments: [0, 1]) func aMistakenAdditionStopsOnlyAMemberWithoutData(keys: Int) throws {
+        let cluster = try ready(1)
+        try write(keys, "k", at: 0, cluster)
+        cluster[0].receive(call(expectsNewMember: true))
+        cluster[0].iterate()
+        #expect((cluster[0].failure == nil) == (keys > 0))
     }
 }

@@ -18,7 +18,7 @@ import Testing
             }
             for other in others { record.observe(other) }
             if random.chance(1, in: 6) { record.beginBallot() }
-            let fresh = ClusterIdentity(unixMilliseconds: Int64(step), random: random.next())
+            let fresh = ClusterIdentity(unixMilliseconds: Int64(step), random: random.next(), origin: nil)
             record.advance(with: others, quorum: quorum, fresh: fresh)
             // A member that crashes before its record is durable has shown nothing.
             if random.chance(9, in: 10) { shown[i].append(record) }
@@ -47,10 +47,11 @@ import Testing
     }
 
     @Test func theFileHasTheDocumentedForm() {
-        let identity = ClusterIdentity(unixMilliseconds: 1_799_547_689_123, random: 0x9f3a_0c41_d27b_e865)
+        let identity = ClusterIdentity(unixMilliseconds: 1_799_547_689_123, random: 0x9f3a_0c41_d27b_e865, origin: 1)
         let record = IdentityRecord(cluster: ClusterID(0xda30), member: MemberID(0x8e9e), identity: identity)
         #expect(
-            record.text == #"{"cluster":"da30","member":"8e9e","identity":"2027-01-10T02:21:29.123Z-9f3a0c41d27be865"}"#
+            record.text
+                == #"{"cluster":"da30","member":"8e9e","identity":"2027-01-10T02:21:29.123Z-9f3a0c41d27be865:1"}"#
         )
     }
 

@@ -9,10 +9,11 @@ import Testing
 @Suite(.serialized, .needsOwnProcess) struct IdentityExchangeTests {
     private static let cluster = ClusterID(0xc1)
 
-    private func status(_ member: UInt64, _ identity: String?, hasHistory: Bool = true) -> IdentityStatus {
+    private func status(_ member: UInt64, _ identity: String?, stage: IdentityStatus.Stage = .history) -> IdentityStatus
+    {
         let record = IdentityRecord(
             cluster: Self.cluster, member: MemberID(member), identity: identity.flatMap { ClusterIdentity($0) })
-        return IdentityStatus(record, hasHistory: hasHistory)
+        return IdentityStatus(record, stage: stage)
     }
 
     private func set(_ identity: String?, at peer: TestPeer) {
@@ -36,12 +37,12 @@ import Testing
 
     private func request(
         _ line: String, at peer: TestPeer, host: String = "somewhere", cluster: String = "c1",
-        header: IdentityHeader? = nil
+        header: IdentityHeader? = nil, to: Int = 1, from url: String = ""
     ) throws -> String {
         let socket = try RawSocket(port: peer.port)
         socket.send(
             "\(line) HTTP/1.1\r\nHost: \(host)\r\nX-Server-From: 2\r\nX-Server-Version: 3.7.0\r\n"
-                + "X-Etcd-Cluster-ID: \(cluster)\r\nContent-Length: 0\r\n"
+                + "X-Etcd-Cluster-ID: \(cluster)\r\nX-Raft-To: \(to)\r\nX-PeerURLs: \(url)\r\nContent-Length: 0\r\n"
                 + (header.map { "X-Martlet-Identity: \($0.text)\r\n" } ?? "") + "\r\n")
         return socket.response()
     }
@@ -101,16 +102,25 @@ import Testing
         let stream = "GET /raft/stream/message/2"
         let own = "127.0.0.1:\(a.port)"
         _ = try request(stream, at: a, host: "localhost:\(a.port)", cluster: "d2")
-        _ = try request(stream, at: a, host: own, cluster: "d2", header: .init(status(2, nil, hasHistory: false)))
+        _ = try request(
+            stream, at: a, host: own, cluster: "d2", header: .init(status(2, nil, stage: .initial(revision: 1))))
         _ = try request("GET /members", at: a, host: own, cluster: "d2")
         #expect(calls().isEmpty)
-        for _ in 0..<2 { _ = try request(stream, at: a, host: own, cluster: "d2") }
-        #expect(calls() == [ForeignCall(member: MemberID(2), cluster: ClusterID(0xd2))])
-        await a.stop()
+
+        // The caller lists itself as started, and then cannot be asked at all.
+        let caller = try await TestPeer(2)
+        for _ in 0..<2 { _ = try request(stream, at: a, host: own, cluster: "d2", to: 2, from: caller.url) }
+        #expect(await becomesTrue { !calls().isEmpty })
+        _ = try request(stream, at: a, host: own, cluster: "d2", to: 2, from: caller.url)
+        _ = try request(stream, at: a, host: own, cluster: "d3", to: 3)
+        #expect(await becomesTrue { calls().count > 1 })
+        #expect(calls() == [0xd2, 0xd3].map { ForeignCall(member: MemberID(2), cluster: ClusterID($0)) })
+        for peer in [a, caller] { await peer.stop() }
     }
 
     @Test func aHeaderSurvivesItsTextAndNoChangeOfItTraps() {
-        let header = IdentityHeader(status(2, "2027-01-10T02:21:29.123Z-9f3a"), run: .max, change: 3)
+        let header = IdentityHeader(
+            status(2, "2027-01-10T02:21:29.123Z-9f3a:7", stage: .initial(revision: 7)), run: .max, change: 3)
         #expect(IdentityHeader(header.text) == header)
         var random = SeededGenerator(seed: 1)
         for _ in 0..<2_000 {

@@ -22,11 +22,13 @@ struct IdentityAgreement {
     private var isStoring: Bool = false
     /// The time at which a failed write of the record is repeated, or nil if the last write has succeeded.
     private var nextStore: Instant?
-    private var hasHistory: Bool = false
+    private var stage: IdentityStatus.Stage = .blank
+    /// Whether the member's log was empty at the start, so that it has to get all its data from a leader.
+    private let isJoining: Bool
     private var announced: IdentityStatus?
     /// The latest status of each peer. Members of etcd, and of Martlet before 0.7.0, have none.
     private var peers: [MemberID: IdentityStatus] = [:]
-    /// The peers that have another identity than this member, ordered by ID.
+    /// The peers that have another identity or another origin than this member, ordered by ID.
     private var foreign: [MemberID] = []
     /// The last ballot that this member has seen, and since when it has waited for that ballot to succeed.
     private var awaited: (ballot: IdentityRecord.Ballot, since: Instant)?
@@ -38,12 +40,16 @@ struct IdentityAgreement {
         record = restored.identity
         stored = restored.identity
         random = restored.identityRandom
+        isJoining = restored.node.lastIndex == .zero
     }
 
     var identity: ClusterIdentity? { stored.identity }
 
     /// Whether the member may ask for votes. A new cluster elects no leader, and so takes no write, without an identity.
-    var mayCampaign: Bool { hasHistory || stored.identity != nil }
+    var mayCampaign: Bool { stage == .history || stored.identity != nil }
+
+    /// The revision with which the member was bootstrapped or restored, as long as it has no history.
+    private var origin: Int64? { if case .initial(let revision) = stage { revision } else { nil } }
 
     func isForeign(_ peer: MemberID) -> Bool { foreign.contains(peer) }
 
@@ -83,10 +89,12 @@ struct IdentityAgreement {
         if isForeign(message.from) { return false }
         guard !mayCampaign, [.append, .heartbeat, .snapshot].contains(message.type), let leader = peers[message.from]
         else { return true }
+        // Until a member has applied its initial entries, it cannot compare its origin with the leader's.
+        guard isJoining || stage != .blank else { return false }
         // A member takes its leader's identity before the first of its entries, so that no crash separates the two.
         if record.identity == nil, let chosen = leader.record.identity { adopt(chosen, context) }
         // A status without history and without an identity is outdated, because such a member does not campaign.
-        return record.identity == nil && leader.hasHistory
+        return record.identity == nil && leader.stage == .history
     }
 
     func maySend(_ message: Message) -> Bool {
@@ -98,17 +106,17 @@ struct IdentityAgreement {
     /// Continues the agreement, and announces the member's status to its peers if it has changed.
     /// - Returns: A record to make durable. The caller reports the result to ``stored(_:error:_:)``.
     mutating func update(hasTicked: Bool, _ context: MemberContext) -> IdentityRecord? {
-        // The entries that a bootstrap or a restore writes have term 1, and the first election has term 2.
-        if !hasHistory, let term = try? context.node.term(at: context.node.lastIndex), term > Term(1) {
-            hasHistory = true
-            hasNews = true
-        }
+        if stage != .history { updateStage(context) }
         guard hasNews || hasTicked || !mayCampaign else { return nil }
         hasNews = false
         if record.identity == nil {
-            if hasHistory { agreeInRunningCluster(context) } else { agreeInNewCluster(context) }
+            switch stage {
+            case .blank: break
+            case .initial: agreeInNewCluster(context)
+            case .history: agreeInRunningCluster(context)
+            }
         }
-        let status = IdentityStatus(stored, hasHistory: hasHistory)
+        let status = IdentityStatus(stored, stage: stage)
         if status != announced {
             announced = status
             context.outgoing.identity = status
@@ -118,24 +126,45 @@ struct IdentityAgreement {
         return record
     }
 
-    /// Agrees with a majority of the initial voters, none of which has any history.
+    private mutating func updateStage(_ context: MemberContext) {
+        // The entries that a bootstrap or a restore writes have term 1, and the first election has term 2. Only durable
+        // entries count, so that no crash takes the history from a member that has agreed because it had one.
+        if let term = try? context.node.term(at: context.node.stableIndex), term > Term(1) {
+            stage = .history
+        } else if stage == .blank, !isJoining, context.node.applied == context.node.committed {
+            let revision = context.applier.store.currentRevision
+            stage = .initial(revision: revision)
+            // The file is left over if a restore has replaced only the WAL and the backend in this directory.
+            if record.identity?.began(at: revision) == false {
+                record = IdentityRecord(cluster: record.cluster, member: record.member)
+                stored = record
+            }
+        } else {
+            return
+        }
+        hasNews = true
+        findForeignPeers(context)
+    }
+
+    /// Agrees with a majority of the initial voters, which all begin with the same revision.
     private mutating func agreeInNewCluster(_ context: MemberContext) {
         let voters = context.node.configuration.voters.ids
-        guard voters.contains(context.localID), context.node.applied == context.node.committed else { return }
-        let others = voters.compactMap { peers[$0] }
+        guard voters.contains(context.localID) else { return }
+        let others = voters.filter { !isForeign($0) }.compactMap { peers[$0] }
         if let proposal = record.accepted?.identity, others.contains(where: { $0.record.identity == proposal }) {
             return adopt(proposal, context)
         }
         let connected = others.filter { context.peers.activity(of: $0.record.member) != nil }
         // A peer that is further along can lead this member. Its identity is not adopted before then: members that have
         // lost their directories could otherwise elect each other under the identity of the data that they lack.
-        if let elder = connected.first(where: { !$0.isNew }) { return awaitLeadership(of: elder, context) }
-        let quorum = RaftCluster.quorum(of: voters.count)
-        let candidates = others.filter(\.isNew).map(\.record)
-        for other in candidates { record.observe(other) }
-        if connected.count + 1 >= quorum {
-            beginBallotIfDue(place: connected.count { $0.record.member < context.localID }, context)
+        if let elder = connected.first(where: { $0.stage == .history || $0.record.identity != nil }) {
+            return awaitLeadership(of: elder, context)
         }
+        let quorum = RaftCluster.quorum(of: voters.count)
+        let candidates = others.filter { $0.stage == stage && $0.record.identity == nil }.map(\.record)
+        for other in candidates { record.observe(other) }
+        let present = candidates.map(\.member).filter { context.peers.activity(of: $0) != nil }
+        if present.count + 1 >= quorum { beginBallotIfDue(place: present.count { $0 < context.localID }, context) }
         advance(with: candidates, quorum: quorum, context)
     }
 
@@ -157,9 +186,9 @@ struct IdentityAgreement {
     }
 
     private mutating func awaitLeadership(of elder: IdentityStatus, _ context: MemberContext) {
-        guard elder.hasHistory, !exchange(&hasLoggedWait, with: true) else { return }
+        guard elder.stage == .history, !exchange(&hasLoggedWait, with: true) else { return }
         context.log(
-            .info, "this member has no data, and waits for a leader among the members that have",
+            .info, "this member is new, and waits for a leader among the members that have run before",
             ["local-member-id": "\(context.localID)", "remote-peer-id": "\(elder.record.member)"])
     }
 
@@ -175,7 +204,7 @@ struct IdentityAgreement {
     }
 
     private mutating func advance(with others: [IdentityRecord], quorum: Int, _ context: MemberContext) {
-        let fresh = ClusterIdentity(unixMilliseconds: context.time.unixMilliseconds, random: random)
+        let fresh = ClusterIdentity(unixMilliseconds: context.time.unixMilliseconds, random: random, origin: origin)
         record.advance(with: others, quorum: quorum, fresh: fresh)
         findForeignPeers(context)
     }
@@ -187,26 +216,26 @@ struct IdentityAgreement {
 
     // MARK: - Peers with another identity
 
+    private func isForeign(_ peer: IdentityStatus) -> Bool {
+        guard record.identity == nil, let origin else { return record.conflicts(with: peer.record) }
+        return peer.hasOtherOrigin(than: origin)
+    }
+
     private mutating func findForeignPeers(_ context: MemberContext) {
         let known = foreign
-        foreign = peers.filter { record.conflicts(with: $0.value.record) }.keys.sorted()
+        foreign = peers.filter { isForeign($0.value) }.keys.sorted()
         for peer in foreign where !known.contains(peer) {
             context.log(
                 .error, "a peer belongs to another cluster with the same ID; the two share no data",
                 [
                     "local-member-id": "\(context.localID)",
-                    "local-cluster-identity": record.identity?.description ?? "",
+                    "local-cluster-identity": record.identity?.description ?? "none",
                     "local-revision": "\(context.applier.store.currentRevision)", "remote-peer-id": "\(peer)",
-                    "remote-cluster-identity": peers[peer]?.record.identity?.description ?? "",
-                    "advice": "members were bootstrapped or restored again without the others. An identity begins "
-                        + "with the time of its creation, so the earlier one has the original data. Delete no data "
-                        + "directory yet, and run `martletctl doctor`",
+                    "remote-cluster-identity": peers[peer]?.record.identity?.description ?? "none",
+                    "advice": "members were bootstrapped or restored without the others, or from different snapshots. "
+                        + "An identity begins with the time of its creation, so the earlier one has the original "
+                        + "data. Delete no data directory yet, and run `martletctl doctor`",
                 ])
         }
     }
-}
-
-extension IdentityStatus {
-    /// Whether the member has neither history nor an identity, and so can help to choose that of a new cluster.
-    fileprivate var isNew: Bool { !hasHistory && record.identity == nil }
 }

@@ -135,17 +135,3 @@ extension IdentityRecord.Ballot {
         self.init(round: round, proposer: MemberID(proposer))
     }
 }
-
-/// What a member tells its peers about the cluster's identity.
-public struct IdentityStatus: Sendable, Equatable {
-    /// The member's record, as far as it is durable.
-    package var record: IdentityRecord
-    /// Whether the member's log has an entry of an elected leader. A member that has just been bootstrapped, restored
-    /// or added has none.
-    package var hasHistory: Bool
-
-    package init(_ record: IdentityRecord, hasHistory: Bool) {
-        self.record = record
-        self.hasHistory = hasHistory
-    }
-}

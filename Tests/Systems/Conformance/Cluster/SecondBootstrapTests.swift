@@ -33,6 +33,55 @@ import Testing
         }
     }
 
+    /// With an explicit bump, the restored members have the IDs of the one that still runs.
+    @Test func restoredMembersAreNotLedByOneThatWasNotRestored() async throws {
+        guard let martlet = Programs.martlet(for: "a second bootstrap") else { return }
+        try await ClusterUnderTest.with([martlet, martlet, martlet]) { cluster in
+            try await cluster.put("saved", "v", at: 0)
+            await cluster.stop(0)
+            try await cluster.put("later", "v", at: 2)
+            let copy = cluster.members[0].options.dataDirectory + ".db"
+            try FileManager.default.copyItem(
+                atPath: cluster.members[0].options.dataDirectory + "/member/snap/db", toPath: copy)
+            for i in 0..<2 {
+                try await wipe(i, cluster)
+                let options = cluster.members[i].options
+                let restore = try await Subprocess.run(
+                    martlet.path + "utl",
+                    [
+                        "snapshot", "restore", copy, "--skip-hash-check", "--bump-revision=1000", "--mark-compacted",
+                        "--name", options.name, "--data-dir", options.dataDirectory, "--initial-cluster",
+                        options.initialCluster ?? "", "--initial-advertise-peer-urls", options.peerURL,
+                    ])
+                try #require(restore.status == 0)
+            }
+            try await cluster.startAll()
+            #expect(try await cluster.get("saved", at: 0) == "v")
+            #expect(try await cluster.get("later", at: 0) == nil)
+            try await cluster.wait("the old member to see the other cluster") {
+                cluster.members[2].server?.log.contains("another cluster with the same ID") == true
+            }
+        }
+    }
+
+    @Test func aMistakenAdditionDoesNotStopAMemberThatIsInUse() async throws {
+        guard let martlet = Programs.martlet(for: "a second bootstrap") else { return }
+        try await ClusterUnderTest.with([martlet]) { used in
+            try await used.put("k", "v", at: 0)
+            try await ClusterUnderTest.with([martlet]) { other in
+                let request = Etcdserverpb_MemberAddRequest.with {
+                    $0.peerUrls = [used.members[0].options.peerURL]
+                    $0.isLearner = true
+                }
+                let _: Etcdserverpb_MemberAddResponse = try await other.ask(0, "Cluster/MemberAdd", request)
+                try await used.wait("the member to judge the call") {
+                    used.members[0].server?.log.contains("another cluster has added this member's URL") == true
+                }
+                try await used.put("k", "w", at: 0)
+            }
+        }
+    }
+
     @Test(arguments: ["etcd-cluster", "another"]) func anEmptiedFirstMemberStaysDown(token: String) async throws {
         guard let martlet = Programs.martlet(for: "a second bootstrap") else { return }
         try await ClusterUnderTest.with([martlet]) { cluster in

@@ -12,6 +12,8 @@ final class IdentityExchange {
     private unowned let core: TransportCore
     /// The latest header of each sender, as last passed on to the member.
     private var received: [MemberID: IdentityHeader] = [:]
+    /// The senders that have sent a header since the last call of ``forgetSilentStrangers()``.
+    private var heard: Set<MemberID> = []
     /// The peers to which an announcement is in flight, or waits to be repeated.
     private var announcing: Set<MemberID> = []
     /// The number of the last change that each peer is known to have received.
@@ -31,6 +33,7 @@ final class IdentityExchange {
             for id in received.keys.sorted() where core.peer(id) == nil { forget(id) }
         }
         received[sender] = header
+        heard.insert(sender)
         guard former?.status != header.status else { return }
         core.report(.identity(of: sender, header.status))
         disconnectIfForeign(sender)
@@ -44,7 +47,15 @@ final class IdentityExchange {
     /// Forgets a sender's status, because it has been removed, or has connected with a program that sends none.
     func forget(_ sender: MemberID) {
         delivered[sender] = nil
+        heard.remove(sender)
         if received.removeValue(forKey: sender) != nil { core.report(.identity(of: sender, nil)) }
+    }
+
+    /// Forgets the senders that are no peers and have been silent since the last call, so that the member stops
+    /// reporting one of another cluster once that has been shut down.
+    func forgetSilentStrangers() {
+        for id in received.keys.sorted() where core.peer(id) == nil && !heard.contains(id) { forget(id) }
+        heard.removeAll(keepingCapacity: true)
     }
 
     /// Returns whether a header shows that its sender belongs to another cluster with this cluster's ID.

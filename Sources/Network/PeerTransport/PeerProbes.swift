@@ -30,6 +30,7 @@ final class PeerProbes {
         let pause = TimeAmount.nanoseconds(PeerLimits.probingInterval.nanoseconds / Int64(StandbyConnections.count))
         timer = core.eventLoop.scheduleRepeatedTask(initialDelay: pause, delay: pause) { _ in
             bound.value.probeAll(headers: [:])
+            bound.value.core.identities.forgetSilentStrangers()
             for peer in bound.value.core.peers where peer.hasStream { peer.connections.keepOne() }
         }
     }

@@ -69,6 +69,13 @@ import Testing
         }
     }
 
+    @Test func aSurvivorThatTheNewClusterDoesNotKnowIsReported() throws {
+        let cluster = try ready(3)
+        let record = IdentityRecord(cluster: cluster[0].core.clusterID, member: MemberID(9), identity: .init("a:1"))
+        cluster[0].receive(.identity(of: record.member, IdentityStatus(record, stage: .history)))
+        #expect(cluster[0].metrics()?.foreignMembers.map(\.member) == [record.member])
+    }
+
     @Test func wipedMembersThatReachTheSurvivorGetItsData() throws {
         let cluster = try ready(3)
         try write(20, "old", at: 2, cluster)

@@ -85,12 +85,22 @@ import Testing
 
     @Test func aLateHeaderIsIgnoredButANewRunIsNot() async throws {
         let a = try await peer(1, nil)
+        var work = PeerWork()
+        work.changes = [.add(MemberID(2), peerURLs: ["http://127.0.0.1:\(LoopbackPorts.next())"])]
+        a.transport.send(work)
         for (identity, run, change) in [("aa" as String?, 1, 2), (nil, 1, 1), ("bb", 2, 1)] {
             let header = IdentityHeader(status(2, identity), run: UInt64(run), change: UInt64(change))
             _ = try request("GET /raft/probing", at: a, header: header)
         }
         _ = try request("GET /raft/stream/message/2", at: a)
         #expect(statuses(at: a) == [status(2, "aa"), status(2, "bb"), nil])
+        await a.stop()
+    }
+
+    @Test func aSenderThatIsNoPeerIsForgottenOnceItIsSilent() async throws {
+        let a = try await peer(1, "aa")
+        _ = try request("GET /raft/stream/message/2", at: a, header: IdentityHeader(status(2, "bb")))
+        #expect(await becomesTrue { statuses(at: a) == [status(2, "bb"), nil] })
         await a.stop()
     }
 

@@ -53,9 +53,10 @@ struct IdentityAgreement {
 
     func isForeign(_ peer: MemberID) -> Bool { foreign.contains(peer) }
 
-    /// Returns those of the cluster's members that have another identity than this one, ordered by ID.
-    func foreignMembers(of cluster: RaftCluster) -> [(member: MemberID, identity: ClusterIdentity)] {
-        foreign.filter { cluster[$0] != nil }.compactMap { id in peers[id]?.record.identity.map { (id, $0) } }
+    /// The peers that have another identity than this member, ordered by ID. They need not be in its member list: a
+    /// cluster that is bootstrapped again does not know the members that were added to the former one.
+    var foreignMembers: [(member: MemberID, identity: ClusterIdentity)] {
+        foreign.compactMap { id in peers[id]?.record.identity.map { (id, $0) } }
     }
 
     // MARK: - Events

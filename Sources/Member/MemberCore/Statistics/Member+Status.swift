@@ -78,7 +78,7 @@ extension Member {
                 id: $0.id, name: $0.name, peerURLs: $0.peerURLs, clientURLs: $0.clientURLs, isLearner: $0.isLearner)
         }
         metrics.clusterIdentity = identity.identity
-        metrics.foreignMembers = identity.foreignMembers(of: context.applier.cluster)
+        metrics.foreignMembers = identity.foreignMembers
         metrics.clusterVersion = context.applier.cluster.version.map { "\($0)" } ?? ""
         metrics.storageVersion = context.storageVersion
         metrics.isDowngrading = context.applier.cluster.downgrade.isEnabled

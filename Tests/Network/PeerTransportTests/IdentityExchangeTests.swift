@@ -92,7 +92,7 @@ import Testing
             let header = IdentityHeader(status(2, identity), run: UInt64(run), change: UInt64(change))
             _ = try request("GET /raft/probing", at: a, header: header)
         }
-        _ = try request("GET /raft/stream/message/2", at: a)
+        _ = try request("POST /raft", at: a)
         #expect(statuses(at: a) == [status(2, "aa"), status(2, "bb"), nil])
         await a.stop()
     }

@@ -24,6 +24,8 @@ import Testing
                 cluster.members.allSatisfy { $0.server?.log.contains("another cluster with the same ID") == true }
             }
             try await cluster.put("new", "w", at: 1)
+            let server = try #require(cluster.members[0].server)
+            #expect(try await MetricsScrape(of: server).families["martlet_cluster_foreign_members"] != nil)
 
             // The survivor has taken nothing from the others.
             await cluster.stop(2)

@@ -34,6 +34,7 @@ import Testing
         "etcd_network_known_peers", "os_fd_limit", "process_max_fds", "process_start_time_seconds",
         "process_virtual_memory_max_bytes", "promhttp_metric_handler_requests_in_flight",
         "martlet_server_leader_priority", "martlet_server_max_learners", "martlet_build_info",
+        "martlet_cluster_identity",
         // Faults.
         "etcd_server_heartbeat_send_failures_total", "etcd_server_proposals_failed_total",
         "etcd_server_read_indexes_failed_total", "etcd_server_slow_apply_total", "etcd_server_slow_read_indexes_total",

@@ -37,6 +37,8 @@ import Testing
             .subtracting(["martlet_tls_certificate_expiry_timestamp_seconds", "etcd_debugging_server_alarms"])
             // This exists only in a cluster with a learner, where `StandbyTests` reads it.
             .subtracting(["martlet_server_learner_lag_seconds"])
+            // This exists only beside a member of another cluster, where `SecondBootstrapTests` reads it.
+            .subtracting(["martlet_cluster_foreign_members"])
         try await ClusterUnderTest.with([martlet, martlet, martlet], arguments: ["--metrics=extensive"]) { cluster in
             try await cluster.put("__martlet/tenants/a", #"{"prefix":"a","max_bytes":1000}"#, at: 0)
             try await cluster.put("a", "b", at: 0)

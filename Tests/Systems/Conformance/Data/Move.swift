@@ -96,6 +96,8 @@ struct Move {
             try FileManager.default.removeItem(atPath: cluster.members[0].options.dataDirectory)
             try FileManager.default.moveItem(atPath: directory, toPath: cluster.members[0].options.dataDirectory)
             try await cluster.restart(0, as: program)
+            // Martlet's default bump enters the IDs.
+            try await cluster.readIDs()
         case .liveMember:
             try await cluster.join(program, arguments: arguments)
             try await killAndRestart([0, 1])

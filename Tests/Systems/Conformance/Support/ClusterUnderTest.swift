@@ -76,6 +76,11 @@ final class ClusterUnderTest {
         try await prepare(&options)
         for i in members.indices { members[i].options = options[i] }
         try await startAll()
+        try await readIDs()
+    }
+
+    /// Asks each member for its ID. All members must be running.
+    func readIDs() async throws {
         for i in members.indices { members[i].id = try await status(of: i).header.memberID }
     }
 

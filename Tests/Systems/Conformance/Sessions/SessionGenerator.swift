@@ -202,7 +202,8 @@ struct SessionGenerator {
         case 0..<9: 0
         case 9, 10: requests.revision
         case 11, 12: requests.revision + 1 + Int64(random.next(below: 12))
-        case 13: 1 << 40
+        // Unlike etcd, Martlet cancels a watch that starts far ahead, unless it starts above 2^62.
+        case 13: 1 << 62 + 1
         case 14..<17: max(1, requests.compacted + Int64(random.next(below: 3)) - 1)
         case 17: 1
         case 18: [-1, -2, .min].randomElement(using: &random) ?? -1

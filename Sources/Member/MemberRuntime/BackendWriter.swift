@@ -168,9 +168,11 @@ package struct BackendWriter {
         // Failing to create the marker file is harmless: the next start tries again if the file is still needed.
         case .mark(let path): try? installer.disk.createMarker(path)
         case .storeIdentity(let record):
-            // The member repeats a failed write itself, so that a full disk does not hold up the jobs behind this one.
+            // A failing device ends the member, as with any other file. After other errors the member repeats the write
+            // itself, so that a full disk does not hold up the jobs behind this one.
             var failure: DiskError?
             do throws(DiskError) { try IdentityFile(installer.configuration, on: installer.disk).write(record) } catch {
+                if error.reason == .io { throw MemberError(.disk, "cannot store the cluster's identity: \(error)") }
                 failure = error
             }
             report(.identityStored(record, failure))

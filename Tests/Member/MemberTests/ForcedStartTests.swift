@@ -110,7 +110,8 @@ import Testing
 
     /// The other two may have committed the addition, and then writes, without the survivor's knowledge.
     @Test func aVoterWhoseAdditionMayBeCommittedCounts() throws {
-        let cluster = try SimulatedCluster(2)
+        // The strict check would wait for a read index, which a deaf leader does not get.
+        let cluster = try SimulatedCluster(2) { $0.strictReconfigurationCheck = false }
         try cluster.pass(.seconds(10))
         let leader: Int = try #require(cluster.leader)
         cluster.deaf = [leader]

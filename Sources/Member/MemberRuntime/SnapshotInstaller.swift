@@ -130,10 +130,12 @@ package struct SnapshotInstaller: Sendable {
         return .refused(reason)
     }
 
-    /// Removes a database that is no longer needed.
+    /// Removes a database or a marker file that is no longer needed.
     package func remove(_ path: String) {
         // Files that could not be removed are removed at the next start.
         try? disk.remove(path)
+        // A marker of damage that returned after a power loss would put a healed member into quarantine again.
+        try? disk.syncDirectory(parent(of: path))
     }
 }
 

@@ -106,6 +106,7 @@ import Testing
         #expect(cluster[sick].lines.contains { $0.message == "the database file is damaged" })
         try cluster.pass(.seconds(2))
         cluster.crash(sick, .loseUnsynced)
+        #expect(try !cluster.disks[sick].exists(Self.marker))
         try cluster.restart(sick)
         #expect(try cluster.run { $0[sick].isReady })
         #expect(try get(number, at: sick, cluster) == .success(value(number)))

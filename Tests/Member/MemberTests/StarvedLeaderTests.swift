@@ -59,6 +59,8 @@ import Testing
         let cluster = try SimulatedCluster.ready()
         let leader = try #require(cluster.leader)
         let followers = Set([0, 1, 2]).subtracting([leader])
+        // A turn that began exactly at a tick would merge it with the late one, and leave only two ticks in 900 ms.
+        while cluster.clock.now().nanoseconds % 100_000_000 != 20_000_000 { try cluster.step() }
         for step in 0..<450 + phase {
             starve([0, 1, 2], cluster)(step)
             try cluster.step()

@@ -30,13 +30,13 @@ struct ForcedStart {
     func check(_ removal: ForcedRemoval, asking directory: ClusterDirectory) throws(MemberError) {
         guard wasForced else { return }
         guard !removal.isQuorum else {
-            let log: String = settings.walDirectory.map { " --wal-dir \($0)" } ?? ""
+            let log: String = settings.walDirectory.map { " --wal-dir \(ShellWord.quote($0))" } ?? ""
             throw MemberError(
                 .configuration,
                 "--force-new-cluster was set at the last start, too, and would remove members that have joined since, "
                     + "are a quorum, and may hold writes that this member lacks: \(Self.names(of: removal.members)); "
                     + "take the flag out of the settings; if those members are gone for good, also run `martletutl "
-                    + "recover \(settings.dataDirectory)\(log)`")
+                    + "recover \(ShellWord.quote(settings.dataDirectory))\(log)`")
         }
         let running: [ClusterMember] = (try? directory.running(removal.members, in: removal.clusterID).wait()) ?? []
         guard running.isEmpty else {

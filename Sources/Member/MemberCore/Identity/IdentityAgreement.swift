@@ -45,7 +45,7 @@ struct IdentityAgreement {
 
     var identity: ClusterIdentity? { stored.identity }
 
-    /// Whether the member may ask for votes. A new cluster elects no leader, and so takes no write, without an identity.
+    /// Whether the member may ask for votes. Without an identity a new cluster elects no leader, and so takes no write.
     var mayCampaign: Bool { stage == .history || stored.identity != nil }
 
     /// The revision with which the member was bootstrapped or restored, as long as it has no history.

@@ -14,6 +14,8 @@ struct DrillDoctor: Sendable {
     private let cause: String?
     /// Whether an error of the sick member can be true: the fault is an outage, or the row lets its calls fail.
     private let mayBlameSick: Bool
+    /// The check whose error is true for the whole cluster: a tenant that is filled at all members may overshoot.
+    private let expectedError: String?
 
     init(_ drill: Drill) {
         // A starved member takes half a second for each round trip of a handshake.
@@ -29,6 +31,7 @@ struct DrillDoctor: Sendable {
                 nil
             }
         mayBlameSick = cause != nil || drill.row.outcome != .served
+        expectedError = drill.row.fault == .killsBesideTenant ? "tenant-limit" : nil
     }
 
     func findings() async throws -> [Finding] {
@@ -42,8 +45,9 @@ struct DrillDoctor: Sendable {
         Task {
             try await Task.sleep(for: pause)
             let (found, sick) = (try await findings(), "m\(Drill.victim + 1)")
+            let errors = found.filter { $0.severity == "error" && $0.check != expectedError }
             guard cause == nil || found.contains(where: { $0.check == cause && $0.subject == sick }),
-                !found.contains(where: { $0.severity == "error" && (!mayBlameSick || $0.subject != sick) })
+                !errors.contains(where: { !mayBlameSick || $0.subject != sick })
             else { throw ClusterUnderTest.Failed(description: "the doctor finds \(found), not \(cause ?? "nothing")") }
         }
     }

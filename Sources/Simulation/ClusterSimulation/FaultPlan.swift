@@ -7,7 +7,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
     case isolate, deaf, mute, cutLink, split, slowNetwork, lossyNetwork
     case slowDisk, stalledDisk, failedSync, fullDisk, bitRot, clockDrift, clockJump
     case crashInSnapshot, crashInRestore, crashInLogCut, crashInMembershipChange, crashInReclaim, crashInStart
-    case unevenDisk, unevenNetwork
+    case unevenDisk, unevenNetwork, mutedReign
 
     /// The disk operation during which this fault ends a process; nil for other kinds of fault.
     var interruptedOperation: DiskOperation? {
@@ -30,6 +30,7 @@ package enum FaultKind: String, Codable, CodingKeyRepresentable, Sendable, CaseI
         case .powerLossAtSync: "A machine loses power during one of its next syncs."
         case .blackout: "All machines lose power."
         case .shortReign: "The next member that becomes the leader loses power within 60 ms."
+        case .mutedReign: "No message leaves a member. Each new leader takes its place, at once or within 150 ms."
         case .restart: "A process is stopped in an orderly way, and started again later."
         case .pause: "A process does nothing for a while, as with `SIGSTOP`."
         case .isolate: "No message reaches or leaves a member. Its clients still reach it."

@@ -25,7 +25,10 @@ package final class Faults {
 
     package init(_ world: World) {
         self.world = world
-        world.onElection = { [unowned self] in endShortReign(of: $0) }
+        world.onElection = { [unowned self] leader in
+            endShortReign(of: leader)
+            muteReign(of: leader)
+        }
         world.onInterruption = { [unowned self] i, fault in activate(fault, target: i, other: i) }
     }
 
@@ -83,7 +86,7 @@ package final class Faults {
             world.cluster.memberClocks[target].setWallError(milliseconds: error)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: random.next(below: 101) - 50)
         case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
-            .unevenDisk, .unevenNetwork,
+            .unevenDisk, .unevenNetwork, .mutedReign,
             .shortReign, .crashInSnapshot, .crashInRestore, .crashInLogCut, .crashInMembershipChange, .crashInReclaim,
             .crashInStart:
             break
@@ -125,7 +128,7 @@ package final class Faults {
         case .clockJump: world.cluster.memberClocks[target].setWallError(milliseconds: 0)
         case .clockDrift: world.cluster.memberClocks[target].setDrift(perMille: 0)
         case .isolate, .deaf, .mute, .cutLink, .split, .slowNetwork, .lossyNetwork, .slowDisk, .stalledDisk,
-            .unevenDisk, .unevenNetwork:
+            .unevenDisk, .unevenNetwork, .mutedReign:
             break
         }
         applyToNetworkAndDisks()
@@ -142,6 +145,18 @@ package final class Faults {
             guard lasts, world.machines[i].process == process else { return }
             world.crash(i, policy(&random))
         }
+    }
+
+    /// Moves the active `mutedReign` faults to the newly elected leader `i`. Leaders that follow each other in this way
+    /// leave entries of several terms that only a minority has, as in figure 3.7 of the Raft thesis.
+    private func muteReign(of i: Int) {
+        guard active.contains(where: { $0.fault.kind == .mutedReign }) else { return }
+        let mute = { [unowned self] in
+            for place in active.indices where active[place].fault.kind == .mutedReign { active[place].target = i }
+            applyToNetworkAndDisks()
+        }
+        if world.random.chance(1, in: 2) { return mute() }
+        world.scheduler.schedule(after: world.draw(.zero ... .milliseconds(150))) { mute() }
     }
 
     private func startUnlessDown(_ i: Int) throws { if !isKeptDown(i) { try world.start(i) } }
@@ -186,7 +201,7 @@ package final class Faults {
                     cut(j, i)
                 }
             case .deaf: for j in 0..<count { cut(j, i) }
-            case .mute: for j in 0..<count { cut(i, j) }
+            case .mute, .mutedReign: for j in 0..<count { cut(i, j) }
             case .cutLink:
                 cut(i, item.other)
                 cut(item.other, i)

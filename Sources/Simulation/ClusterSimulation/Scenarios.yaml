@@ -80,6 +80,13 @@
   faults: {powerLoss: 3, shortReign: 0.7, slowDisk: 0.4, isolate: 3, blackout: 8}
   faultLength: [0.1, 2.5]
 
+- name: reigns
+  about: Each new leader loses its voice before it has replicated its log, while disks are slow.
+  seconds: 12
+  workloads: {registers: 6}
+  faults: {mutedReign: 1, slowDisk: 0.7}
+  faultLength: [2, 4]
+
 - name: snapshots
   about: Members are behind so often that they need their leader's snapshots, and end while they put them into use.
   settings: dense

@@ -34,8 +34,8 @@ package enum SeededBug: Hashable, Sendable, CustomStringConvertible {
     package var scenarios: [String] {
         switch self {
         case .raft(.readWithoutQuorum), .raft(.readBeforeTermCommit): ["partitions", "networks"]
-        case .raft(.commitOlderTerm), .raft(.countOwnUndurable), .raft(.requestVotesBeforeDurable),
-            .raft(.voteBeforeDurable):
+        case .raft(.commitOlderTerm): ["reigns"]
+        case .raft(.countOwnUndurable), .raft(.requestVotesBeforeDurable), .raft(.voteBeforeDurable):
             ["elections"]
         case .raft: ["crashes", "partitions", "snapshots", "networks"]
         case .member(.trustProposer): ["permissions"]

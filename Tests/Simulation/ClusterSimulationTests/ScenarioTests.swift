@@ -26,6 +26,7 @@ import Testing
     /// What has to happen in the first runs of a scenario: without it they would pass and show nothing.
     private static let purposes: [String: Set<String>] = [
         "partitions": ["leadership transfers", "transfers", "appends", "events"],
+        "reigns": ["mutedReign"],
         "snapshots": ["snapshots sent", "compactions"],
         "interruptions": [
             "crashInSnapshot", "crashInRestore", "crashInLogCut", "crashInReclaim", "crashInStart", "bulk reads",

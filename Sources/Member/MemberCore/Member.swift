@@ -119,7 +119,7 @@ package final class Member {
             rounds.begin(context)
             // Run raft: send messages, hand out WAL work and apply committed entries.
             runRaft(&output)
-            output.identity = identity.update(hasTicked: hasTicked, context)
+            identity.update(hasTicked: hasTicked, storing: &output.identityRecords, context)
             leases.followLeadership(context)
             if let work = rounds.takeWrite(context) { output.log.append(work) }
             context.startup.applied(

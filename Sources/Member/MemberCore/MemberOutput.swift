@@ -27,8 +27,8 @@ package struct MemberOutput {
     /// The paths of empty files that the backend thread is to create. Each records a fact across restarts, such as
     /// damage to the backend file.
     package var markers: [String] = []
-    /// The record of the cluster's identity that the backend thread is to make durable.
-    package var identity: IdentityRecord?
+    /// The records of the cluster's identity that the backend thread is to make durable, in order.
+    package var identityRecords: [IdentityRecord] = []
     /// Whether the backend thread is to run the next step of verifying all pages of its file.
     package var scrubs: Bool = false
     /// The rows that the prefetch thread is to bring into memory.

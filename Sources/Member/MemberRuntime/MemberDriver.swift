@@ -178,7 +178,7 @@ final class MemberDriver {
         if let fetched = output.replace { backendThread.post(.replace(fetched)) }
         for path in output.unwantedFiles { backendThread.post(.remove(path)) }
         for path in output.markers { backendThread.post(.mark(path)) }
-        if let record = output.identity { backendThread.post(.storeIdentity(record)) }
+        for record in output.identityRecords { backendThread.post(.storeIdentity(record)) }
         if output.scrubs { backendThread.post(.scrub) }
         if let fetch = output.fetch { fetchThread.post(fetch) }
         for (sink, response) in output.responses { sinks[sink].deliver(response) }

@@ -145,7 +145,7 @@ final class TransportCore {
 
     func perform(_ work: PeerWork) {
         guard !isStopped else { return }
-        if let status = work.identity { identities.update(status) }
+        for status in work.identityStatuses { identities.update(status) }
         for change in work.changes where !change.isRemoval { apply(change) }
         for message in work.messages { route(message) }
         for peer in peers where peer.hasQueued { peer.flush() }

@@ -259,7 +259,7 @@ package final class SimulatedCluster {
     }
 
     private func deliver(_ work: PeerWork, from sender: Int) throws {
-        if let status = work.identity { try announce(status, from: sender) }
+        for status in work.identityStatuses { try announce(status, from: sender) }
         appendsSent += work.messages.count { $0.type == .append }
         for message in work.messages {
             messagesSent[message.type, default: 0] += 1

@@ -155,7 +155,7 @@ package final class SimulatedMember {
         if let fetched = output.replace { backendWork.append(.replace(fetched)) }
         for path in output.unwantedFiles { backendWork.append(.remove(path)) }
         for path in output.markers { backendWork.append(.mark(path)) }
-        if let record = output.identity { backendWork.append(.storeIdentity(record)) }
+        for record in output.identityRecords { backendWork.append(.storeIdentity(record)) }
         if output.scrubs { backendWork.append(.scrub) }
         if let wanted = output.fetch { fetch = wanted }
         if !output.peers.isEmpty { outgoing.append(output.peers) }

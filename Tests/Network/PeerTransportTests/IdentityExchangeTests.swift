@@ -18,7 +18,7 @@ import Testing
 
     private func set(_ identity: String?, at peer: TestPeer) {
         var work = PeerWork()
-        work.identity = status(peer.id.rawValue, identity)
+        work.identityStatuses = [status(peer.id.rawValue, identity)]
         peer.transport.send(work)
     }
 

@@ -19,9 +19,9 @@ public protocol PeerNetwork: AnyObject, Sendable {
 /// message may be addressed to a newly added peer.
 public struct PeerWork: Sendable {
     public var changes: [PeerChange] = []
-    /// What this member tells its peers about the cluster's identity, or nil if that is unchanged. It applies to the
+    /// The changes of what this member tells its peers about the cluster's identity, oldest first. They apply to the
     /// connections that `changes` open.
-    public var identity: IdentityStatus?
+    public var identityStatuses: [IdentityStatus] = []
     public var messages: [Message] = []
     public var snapshots: [OutgoingSnapshot] = []
     /// Whether to request the versions of all members. The response arrives as `PeerReport.versions`.
@@ -38,7 +38,7 @@ public struct PeerWork: Sendable {
 
     public var isEmpty: Bool {
         changes.isEmpty && messages.isEmpty && snapshots.isEmpty && promotions.isEmpty && leaseRequests.isEmpty
-            && corruption.isEmpty && !asksVersions && applyChecksums == nil && identity == nil
+            && corruption.isEmpty && !asksVersions && applyChecksums == nil && identityStatuses.isEmpty
     }
 }
 

@@ -105,10 +105,10 @@ struct IdentityAgreement {
     // MARK: - Agreement
 
     /// Continues the agreement, and announces the member's status to its peers if it has changed.
-    /// - Returns: A record to make durable. The caller reports the result to ``stored(_:error:_:)``.
-    mutating func update(hasTicked: Bool, _ context: MemberContext) -> IdentityRecord? {
+    /// - Parameter records: Receives a record to make durable. The caller reports the result to ``stored(_:error:_:)``.
+    mutating func update(hasTicked: Bool, storing records: inout [IdentityRecord], _ context: MemberContext) {
         if stage != .history { updateStage(context) }
-        guard hasNews || hasTicked || !mayCampaign else { return nil }
+        guard hasNews || hasTicked || !mayCampaign else { return }
         hasNews = false
         if record.identity == nil {
             switch stage {
@@ -120,11 +120,11 @@ struct IdentityAgreement {
         let status = IdentityStatus(stored, stage: stage)
         if status != announced {
             announced = status
-            context.outgoing.identity = status
+            context.outgoing.identityStatuses.append(status)
         }
-        guard record != stored, !isStoring, context.now >= nextStore ?? context.now else { return nil }
+        guard record != stored, !isStoring, context.now >= nextStore ?? context.now else { return }
         isStoring = true
-        return record
+        records.append(record)
     }
 
     private mutating func updateStage(_ context: MemberContext) {

@@ -64,8 +64,8 @@ tls:
   extraDnsNames: []
 
 auth:
-  # A secret whose key `password` is root's password, without a line end. It turns authentication on in a new, an
-  # existing or a restored cluster, unless its members have seen it on before.
+  # A secret whose key `password` is root's password, without a line end or spaces around it. It turns authentication
+  # on in a new, an existing or a restored cluster, unless its members have seen it on before.
   # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
 
@@ -74,7 +74,7 @@ networkPolicy:
   enabled: true
   # Who else may reach the other ports: "all", or a list as in a policy's `from`. With [] your own policies decide.
   # "auto" is [] if Helm sees another policy for the members, and "all" otherwise. A tool that only renders the chart,
-  # such as Argo CD, sees none.
+  # such as Argo CD or `helm template`, cannot look, so there you must choose.
   clients: auto
 
 backup:

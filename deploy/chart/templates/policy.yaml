@@ -6,6 +6,11 @@
 {{- /* Policies add up. If another one already decides who reaches the members, this one must admit nobody else. */}}
 {{- $clients := ternary "auto" $policy.clients (kindIs "invalid" $policy.clients) }}
 {{- if eq (toString $clients) "auto" }}
+{{- if include "martlet.isBlind" . }}
+{{- fail (print "the chart is only rendered, so it cannot see the namespace's NetworkPolicies: "
+    "set networkPolicy.clients to \"all\", to a list as in a policy's `from`, "
+    "or to [] if your own policies admit the clients") }}
+{{- end }}
 {{- $clients = "all" }}
 {{- /* Kubernetes gives each member such labels, with values of its own. */}}
 {{- $added := list "statefulset.kubernetes.io/pod-name" "apps.kubernetes.io/pod-index" "controller-revision-hash" }}

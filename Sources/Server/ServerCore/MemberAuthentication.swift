@@ -21,7 +21,7 @@ extension Authentication {
                 "use default bcrypt cost instead of the invalid given cost",
                 metadata: ["given-cost": "\(configuration.bcryptCost)", "default-cost": "\(passwordCost)"])
         }
-        switch try TokenOptions(configuration.authToken) {
+        switch try configuration.tokenOptions {
         case .simple:
             logger.warning("simple token is not cryptographically signed")
         case .signed(let method, let privateKey, let publicKey, let timeToLive, let unknown):

@@ -251,7 +251,7 @@ extension ServerConfiguration {
         member.slowRequest = slowRequest
         member.reportsStages = tracing.isEnabled
         member.unsafeNoSync = unsafeNoFsync
-        if authTokenTTL > 0 { member.tokenTimeToLive = .seconds(authTokenTTL.asLimit) }
+        member.tokenTimeToLive = tokenTimeToLive
         member.forcesNewCluster = forceNewCluster
         member.raisesClusterVersion = raiseClusterVersion
         member.dropsV2Keys = !["not-yet", "write-only"].contains(v2Deprecation)

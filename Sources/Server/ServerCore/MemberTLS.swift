@@ -19,12 +19,6 @@ struct MemberTLS {
 
     /// - Throws: `TLSSetupError`, or `DiskError` when a certificate cannot be generated.
     init(_ configuration: ServerConfiguration, logger: Logger) throws {
-        try Self.requireEffect(
-            of: configuration.clientSecurity, at: configuration.listenClientURLs + configuration.listenClientHTTPURLs,
-            flag: "--client-cert-auth", urls: "--listen-client-urls")
-        try Self.requireEffect(
-            of: configuration.peerSecurity, at: configuration.listenPeerURLs, flag: "--peer-client-cert-auth",
-            urls: "--listen-peer-urls")
         let disk = LinuxDisk()
         let system = SystemAuthorities(disk: disk, environment: ProcessInfo.processInfo.environment)
         let client = try Self.withOwnCertificate(
@@ -62,19 +56,6 @@ struct MemberTLS {
             (peers?.reload() ?? []) + (metrics?.reload() ?? []) + dialling.reload()
         }
         return reports
-    }
-
-    /// Refuses a flag that requires client certificates if no listener uses TLS and other hosts can reach one of the
-    /// listeners. A plain listener next to a secure one is accepted as the operator's choice.
-    private static func requireEffect(
-        of options: SecurityOptions, at listeners: [ServerURL], flag: String, urls: String
-    ) throws(TLSSetupError) {
-        guard options.clientCertAuth, !listeners.contains(where: \.isSecure),
-            let open = listeners.first(where: { !$0.isUnixSocket && !$0.isLoopback })
-        else { return }
-        throw TLSSetupError(
-            "\(flag) has no effect without TLS, so \(open) would admit everybody: use https in \(urls), or drop the flag"
-        )
     }
 
     /// Warns of peer URLs that accept unauthenticated connections. Any host that can connect to such a URL can write to
@@ -120,9 +101,6 @@ struct MemberTLS {
         logger.warning(
             "serving with a generated self-signed certificate",
             metadata: ["cert-file": "\(made.certificate)", "key-file": "\(made.key)"])
-        if settings.allowedCommonNames + settings.allowedHostNames != options.allowedCNs + options.allowedHostnames {
-            logger.warning("ignoring the allowed names of \(kind) certificates, since auto TLS verifies nobody")
-        }
         var settings = settings
         settings.certificateFile = made.certificate
         settings.keyFile = made.key
@@ -191,12 +169,8 @@ extension ServerConfiguration {
         settings.trustedCAFile = options.trustedCAFile
         settings.demandsClientCertificates = options.clientCertAuth
         settings.revocationListFile = options.crlFile
-        // As in etcd, the allowed certificate names are ignored if auto TLS is the only TLS setting. Anybody can
-        // self-sign a certificate with any name, and the generated certificates have none of the allowed names.
-        if !options.autoTLS || options.hasCertificate || options.clientCertAuth || !options.trustedCAFile.isEmpty {
-            settings.allowedCommonNames = options.allowedCNs
-            settings.allowedHostNames = options.allowedHostnames
-        }
+        settings.allowedCommonNames = options.allowedCNs
+        settings.allowedHostNames = options.allowedHostnames
         settings.cipherSuites = cipherSuites
         settings.minimumVersion = tlsMinimumVersion.isEmpty ? .tls12 : try TLSProtocol(named: tlsMinimumVersion)
         settings.maximumVersion = tlsMaximumVersion.isEmpty ? nil : try TLSProtocol(named: tlsMaximumVersion)

@@ -452,10 +452,15 @@ private func collect(_ changes: Responses<[WatchEvent]>) -> (task: Task<Void, an
             let authority = try await TestAuthority.make(in: directory, for: "proxy")
         else { return }
         let root = try await authority.issue("root", commonName: "root")
+        let withList =
+            "grpc-proxy start --listen-addr 127.0.0.1:\(LoopbackPorts.next()) "
+            + "--endpoints 127.0.0.1:\(LoopbackPorts.next()) --client-crl-file list"
         let cases = [
             ("grpc-proxy start --cert \(root.certificate) --key \(root.key)", "Common Name"),
             ("grpc-proxy start --experimental-leasing-prefix=a", "not supported"),
             ("grpc-proxy start --resolver-ttl 5", "go together"),
+            (withList, "--client-crl-file has no effect"),
+            (withList + " --cert-file \(root.certificate) --key-file \(root.key)", "--client-crl-file has no effect"),
             ("grpc-proxy start --max-send-bytes x", "invalid argument"),
             ("gateway start --namespace a", "unknown flag"),
             ("gateway start --listen-addr 127.0.0.1:1 --endpoints localhost:1", "listen address"),

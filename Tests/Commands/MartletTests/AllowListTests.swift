@@ -3,7 +3,8 @@ import MartletServerCore
 import Testing
 import martlet
 
-/// An allow-list that a template has left empty allows no more than it does in etcd 3.7.1.
+/// An allow-list that a template has left empty allows no more than it does in etcd 3.7.1. These members have no TLS;
+/// `PortSecurityTests` has those with it.
 @Suite struct AllowListTests {
     /// The value in each form; nil where the start is refused.
     struct Row: Sendable, CustomTestStringConvertible {
@@ -62,12 +63,6 @@ import martlet
     @Test func aTemplateWithoutTLSStarts() {
         let found = read(["--peer-cert-allowed-cn=", "--peer-cert-allowed-hostname=", "--cipher-suites="])
         #expect(found?.configuration.cipherSuites == [])
-    }
-
-    @Test func automaticCertificatesIgnoreTheLists() throws {
-        let flags = ["--peer-auto-tls", "--peer-cert-allowed-cn=member", "--peer-cert-allowed-hostname="]
-        #expect(read(flags) != nil)
-        #expect(read(flags + ["--peer-trusted-ca-file=ca.crt"]) == nil, "with a CA both count, and contradict")
     }
 
     /// No text allows everything, and a blank beside a name allows nothing more.

@@ -42,7 +42,7 @@ import martlet
     }
 
     @Test func allowedNamesStayWhole() throws {
-        let text = "peer-transport-security:\n  allowed-cn: ['Example, Inc.', '']"
+        let text = "peer-transport-security:\n  trusted-ca-file: ca\n  allowed-cn: ['Example, Inc.', '']"
         #expect(try configuration(text).peerSecurity.allowedCNs == ["Example, Inc.", ""])
     }
 

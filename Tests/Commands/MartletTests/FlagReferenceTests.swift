@@ -81,6 +81,9 @@ import martlet
         "peer-cert-file": ["peer-key-file": "x"], "peer-key-file": ["peer-cert-file": "x"],
         "peer-client-cert-file": ["peer-client-key-file": "x", "peer-cert-file": "x", "peer-key-file": "x"],
         "peer-client-key-file": ["peer-client-cert-file": "x", "peer-cert-file": "x", "peer-key-file": "x"],
+        "client-crl-file": ["trusted-ca-file": "x"], "client-cert-allowed-hostname": ["trusted-ca-file": "x"],
+        "peer-crl-file": ["peer-trusted-ca-file": "x"], "peer-cert-allowed-cn": ["peer-trusted-ca-file": "x"],
+        "peer-cert-allowed-hostname": ["peer-trusted-ca-file": "x"],
         "enable-log-rotation": ["log-outputs": "x.log"],
         "log-rotation-config-json": ["log-outputs": "x.log", "enable-log-rotation": "true"],
     ]

@@ -59,6 +59,7 @@ import martlet
                   trusted-ca-file: ca
                 peer-transport-security:
                   auto-tls: true
+                  trusted-ca-file: ca
                   allowed-hostname: h
                   skip-client-san-verification: true
                 self-signed-cert-validity: 0
@@ -70,6 +71,18 @@ import martlet
         #expect(it.peerSecurity.autoTLS && it.peerSecurity.skipClientSANVerification)
         #expect(it.peerSecurity.allowedHostnames == ["h"])
         #expect(it.tlsMinimumVersion == "TLS1.3")
+    }
+
+    @Test(
+        arguments: [
+            ("", "300", 300), ("", "7", 7), ("", "0", 300), (",ttl=", "7", 7), (",ttl=1m", "7", 60),
+            ("", "\(UInt64.max)", Int(Int32.max)),
+        ] as [(String, String, Int)])
+    func lifetimeOfSignedTokens(option: String, flag: String, seconds: Int) throws {
+        let it = try read(["--auth-token=jwt,sign-method=HS256,priv-key=k" + option, "--auth-token-ttl=" + flag]).get()
+        let expected = TokenOptions.signed(
+            method: "HS256", privateKey: "k", publicKey: "", timeToLive: .seconds(seconds), unknown: [])
+        #expect(try it.tokenOptions == expected)
     }
 
     @Test(arguments: [

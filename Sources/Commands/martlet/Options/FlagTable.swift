@@ -217,7 +217,9 @@ package enum FlagTable {
             .unsigned(
                 "bcrypt-cost", "10", \.bcryptCost,
                 "bcrypt cost for hashing passwords, 4 to 31; each step doubles the time."),
-            .unsigned("auth-token-ttl", "300", \.authTokenTTL, "Seconds after which an unused simple token expires."),
+            .unsigned(
+                "auth-token-ttl", "300", \.authTokenTTL,
+                "Seconds after which an unused simple token expires, or a JWT if --auth-token names no ttl."),
         ])
 
     private static let monitoring = FlagSection(

@@ -155,6 +155,11 @@ struct ProxyProcess {
         settings.keyFile = flags.text("key-file")
         settings.trustedCAFile = flags.text("trusted-ca-file")
         settings.revocationListFile = flags.text("client-crl-file")
+        guard settings.revocationListFile.isEmpty || settings.verifiesClients else {
+            throw ValueError(
+                "--client-crl-file has no effect, because nobody needs a certificate: set --trusted-ca-file, "
+                    + "or drop the list")
+        }
         settings.cipherSuites = flags.list("listen-cipher-suites")
         if !flags.text("tls-min-version").isEmpty {
             settings.minimumVersion = try TLSProtocol(named: flags.text("tls-min-version"))

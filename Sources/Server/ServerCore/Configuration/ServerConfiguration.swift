@@ -65,7 +65,7 @@ package struct ServerConfiguration: Sendable, Equatable {
     /// The file with root's initial password, or empty for none. See ``InitialRoot``.
     package var initialRootPasswordFile: String = ""
     package var authToken = "simple"
-    /// The time to live of simple tokens in seconds. 0 selects 300.
+    /// The time to live in seconds of simple tokens, and of JWTs without a `ttl` option. 0 selects 300.
     package var authTokenTTL: UInt64 = 300
     package var bcryptCost: UInt64 = 10
 

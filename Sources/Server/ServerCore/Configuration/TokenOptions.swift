@@ -10,9 +10,8 @@ package enum TokenOptions: Sendable, Equatable {
     ///   - unknown: names of options that have no effect.
     case signed(method: String, privateKey: String, publicKey: String, timeToLive: Duration, unknown: [String])
 
-    private static let defaultTimeToLive: Duration = .seconds(300)
-
-    package init(_ text: String) throws(ValueError) {
+    /// - Parameter defaultTimeToLive: the lifetime of JWTs if `text` names no `ttl`.
+    package init(_ text: String, defaultTimeToLive: Duration) throws(ValueError) {
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
         switch parts[0] {
         // etcd ignores any options after `simple`.
@@ -28,9 +27,8 @@ package enum TokenOptions: Sendable, Equatable {
             }
             let unknown = Set(options.keys).subtracting(["sign-method", "priv-key", "pub-key", "ttl"]).sorted()
             guard let method = options["sign-method"] else { throw ValueError("--auth-token=jwt needs sign-method=…") }
-            let timeToLive =
-                options["ttl"].map { $0.isEmpty ? Self.defaultTimeToLive : GoDuration.parse($0) }
-                ?? Self.defaultTimeToLive
+            let written: String = options["ttl", default: ""]
+            let timeToLive: Duration? = written.isEmpty ? defaultTimeToLive : GoDuration.parse(written)
             guard let timeToLive, timeToLive >= .seconds(1) else {
                 throw ValueError("--auth-token: ttl must be a duration of at least 1s, such as 10m")
             }
@@ -40,4 +38,14 @@ package enum TokenOptions: Sendable, Equatable {
         default: throw ValueError("--auth-token: unknown kind \"\(parts[0])\"; use simple or jwt")
         }
     }
+}
+
+extension ServerConfiguration {
+    /// The parsed value of `--auth-token`.
+    package var tokenOptions: TokenOptions {
+        get throws(ValueError) { try TokenOptions(authToken, defaultTimeToLive: tokenTimeToLive) }
+    }
+
+    /// The value of `--auth-token-ttl`, in which 0 stands for the default.
+    var tokenTimeToLive: Duration { .seconds(authTokenTTL == 0 ? 300 : authTokenTTL.asLimit) }
 }

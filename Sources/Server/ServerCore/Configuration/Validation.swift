@@ -27,7 +27,7 @@ extension ServerConfiguration {
         if enablesConsole && !grpcGateway { throw ValueError("--enable-console needs --enable-grpc-gateway") }
         try validateLimits()
         try validateSecurity()
-        _ = try TokenOptions(authToken)
+        _ = try tokenOptions
         _ = try tracing.collector
     }
 
@@ -68,6 +68,8 @@ extension ServerConfiguration {
                         + "(--peer-cert-file, --peer-key-file)")
             }
         }
+        try clientPort.validate()
+        try peerPort.validate()
     }
 
     private func validateTicks() throws(ValueError) {

@@ -16,7 +16,9 @@ import Testing
         return try await client.logIn("root", "p")
     }
 
-    private func withSignedTokens(lasting: String, _ body: (AuthClient, String) async throws -> Void) async throws {
+    private func withSignedTokens(
+        lasting: String, _ flags: [String] = [], _ body: (AuthClient, String) async throws -> Void
+    ) async throws {
         guard let martlet = Programs.martlet(for: "signed tokens") else { return }
         let directory = try PackageFiles.temporaryDirectory("jwt")
         defer { try? FileManager.default.removeItem(atPath: directory) }
@@ -24,7 +26,7 @@ import Testing
         let arguments = [
             "--auth-token=jwt,priv-key=\(directory)/key,sign-method=HS256,ttl=\(lasting)", "--bcrypt-cost=4",
         ]
-        try await withServer(martlet, arguments: arguments) { server in
+        try await withServer(martlet, arguments: arguments + flags) { server in
             let client = try await AuthClient.connect(to: server)
             try await body(client, try await enableAuthentication(client))
             await client.close()
@@ -59,6 +61,16 @@ import Testing
             try #require(hasExpired)
             #expect(try await ask(.with { $0.createRequest.key = key })?.cancelReason.contains("invalid auth") == true)
             #expect(try await ask(.with { $0.progressRequest = .init() })?.canceled == false)
+        }
+    }
+
+    @Test func aSignedTokenWithoutATimeOfItsOwnHasThatOfTheFlag() async throws {
+        try await withSignedTokens(lasting: "", ["--auth-token-ttl=1"]) { client, token in
+            let hasExpired = try await becomesTrue {
+                try await client.call("Maintenance/Status", Google_Protobuf_Empty(), token: token)
+                    == .failure(.unauthenticated, "etcdserver: invalid auth token")
+            }
+            #expect(hasExpired)
         }
     }
 

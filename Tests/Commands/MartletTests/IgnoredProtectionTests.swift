@@ -7,7 +7,8 @@ import martlet
 @Suite struct IgnoredProtectionTests {
     private static let clients = "client-transport-security:\n  cert-file: c\n  key-file: k\n"
     private static let peers = "peer-transport-security:\n  cert-file: c\n  key-file: k\n"
-    private static let demand = "  client-cert-auth: true\n  trusted-ca-file: ca\n"
+    private static let authority = "  trusted-ca-file: ca\n"
+    private static let demand = "  client-cert-auth: true\n" + authority
 
     private func read(
         _ text: String, _ flags: [String] = [], environment: [(name: String, value: String)] = []
@@ -27,7 +28,8 @@ import martlet
         (clients + "client-cert-auth: true\n", 4), (clients + "  client_cert_auth: true\n", 4),
         (clients + "  clientCertAuth: 'true'\n", 4), (clients + "  client-cert-auht: true\n", 4),
         (clients + demand + clients, 4), (clients + "---\n" + clients + demand, 8),
-        (clients + demand + "  client-cert-auth: false\n", 4), (clients + demand + "  trusted-ca-file: other\n", 5),
+        (clients + "  client-cert-auth: true\n  client-cert-auth: false\n", 4),
+        (clients + demand + "  trusted-ca-file: other\n", 5),
         (clients + demand + peers + "client-cert-auth: true\n", 9), (clients + "  ca-file: ca\n", 4),
         ("client_transport_security:\n" + demand, 2), ("socket-options:\n  client-cert-auth: true\n", 2),
         (peers + "peer-cert-allowed-cn: [member]\n", 4), (peers + "  crl-file: list\n", 4),
@@ -53,8 +55,72 @@ import martlet
         #expect(refusal { try read(text) } == nil)
     }
 
+    /// Each row has a file with a key that is ignored, and the lines without which that key would leave the member less
+    /// protected than it asks for. The lines take the place of the `%`.
+    @Test(
+        arguments: [
+            (peers + "%  peer-client-cert-auth: true\n", authority),
+            (peers + "%peer-client-cert-auth: true\n", authority),
+            (peers + "%  peer_client_cert_auth: 'true'\n", authority),
+            (peers + "%  client-cert-auht: true\n", authority),
+            (peers + "%  peer-ca-file: ca\n", authority),
+            (peers + "%peer-ca-file: ca\n", authority),
+            ("peer-transport-security:\n%  auto-tls: true\n  peer-cert-file: c\n", "  cert-file: c\n  key-file: k\n"),
+            (clients + "%client-cert-auth: true\n", authority),
+            (clients + "%  client-cert-auth: true\n  client-cert-auth: false\n", authority),
+            (clients + "%  ca-file: another\n", authority),
+            (clients + "%  ca: ca\n", authority),
+            (clients + "%  certificate-authority: ca\n", authority),
+            (clients + "  client-cert-auth: true\n%  certificate-authority: ca\n", authority),
+            (clients + demand + peers + "%trusted-ca-file: ca\n", "  trusted-ca-file: peers\n"),
+            (peers + authority + "%peer-cert-allowed-cn: [a, b]\n", "  allowed-cn: [a]\n"),
+            (clients + "  tls-min-version: TLS1.3\n%", "tls-min-version: TLS1.3\n"),
+        ] as [(String, String)])
+    func anIgnoredKeyIsRefusedOnlyIfItsProtectionIsMissing(text: String, protection: String) {
+        #expect(refusal { try read(text.replacing("%", with: protection)) } == nil)
+        #expect(refusal { try read(text.replacing("%", with: "")) }?.contains("would be ignored") == true)
+    }
+
+    @Test(arguments: [
+        "  peer-cert-file: c\n  peer-key-file: k\n", "  peer-auto-tls: true\n", "  tls-max-version: TLS1.3\n",
+        "  self-signed-cert-validity: 10\n  log-level: info\n", "  tls-min-version: '1.2'\n", "  cors: http://page\n",
+    ])
+    func aKeyThatProtectsNothingMayBeInTheWrongSection(lines: String) {
+        #expect(refusal { try read(Self.peers + lines) } == nil)
+    }
+
+    @Test(arguments: [
+        "  alowed-cn: [a]\n", "  revoked: list\n", "  ca: another\n", "  peer-trusted-ca-file: another\n",
+    ])
+    func anAuthorityStandsInForNoOtherProtection(line: String) {
+        #expect(refusal { try read(Self.peers + Self.authority + line) }?.contains("in line 5") == true)
+    }
+
+    @Test func aKeyAfterASectionWithoutTLSIsNoneOfItsKeys() {
+        let text = Self.clients + Self.demand + "peer-transport-security:\n  cert-file:\nclient-cert-auth: true\n"
+        #expect(refusal { try read(text) } == nil)
+    }
+
+    /// The settings are only read, so nothing listens at this address.
+    @Test func anAuthorityRequiresNoCertificatesWithoutTLS() {
+        func file(_ scheme: String) -> String {
+            "listen-peer-urls: \(scheme)://192.0.2.1:2380\n" + Self.peers + Self.authority
+        }
+        let key = "  peer-client-cert-auth: true\n"
+        #expect(refusal { try read(file("https") + key) } == nil)
+        #expect(refusal { try read(file("http") + key) }?.contains("in line 6") == true)
+        #expect(refusal { try read(file("https"), ["--peer-client-cert-auth"]) } == nil)
+        #expect(refusal { try read(file("http"), ["--peer-client-cert-auth"]) }?.contains("would be ignored") == true)
+    }
+
+    @Test func furtherOriginsAreNoProtectionUnlessAllAreAdmitted() {
+        #expect(refusal { try read("", ["--cors=http://page"]) } == nil)
+        #expect(refusal { try read("cors: '*'", ["--cors=http://page"]) }?.contains("would be ignored") == true)
+    }
+
     @Test func whatEtcdsFilesCannotOrDoNotShowTakesEffect() throws {
-        let found = try read(Self.clients + "  allowed-cn: [app]\nclient-crl-file: list\n").clientSecurity
+        let text = Self.clients + Self.authority + "  allowed-cn: [app]\nclient-crl-file: list\n"
+        let found = try read(text).clientSecurity
         #expect(found.allowedCNs == ["app"] && found.crlFile == "list")
     }
 

@@ -149,7 +149,8 @@ package struct ConfigurationReader {
         _ keys: [YAMLText.Key], path: String, _ line: ParsedArguments, _ environment: [(name: String, value: String)]
     ) throws(Refusal) {
         do throws(ValueError) {
-            let protections: IgnoredProtections = IgnoredProtections(inEffect: values, path: path)
+            let protections: IgnoredProtections = IgnoredProtections(
+                configuration: configuration, inEffect: values, path: path)
             try protections.check(keys)
             for flag in IgnoredProtections.flags {
                 let given: (text: String, origin: String)? =

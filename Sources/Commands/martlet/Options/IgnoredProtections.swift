@@ -1,11 +1,12 @@
 internal import Base
+internal import MartletServerCore
 
 /// Finds security settings that the operator has written but that would have no effect, so that the server can refuse
 /// to start.
 ///
 /// etcd ignores a key that is misspelt or in the wrong place, the first of two equal keys, and all YAML documents but
 /// the first. Tools that manage etcd rely on that for most keys. For a security setting it would leave a port
-/// unprotected. A stray key is harmless if it asks for nothing, or for a value that is in effect anyway.
+/// unprotected. A stray key is harmless if the member is at least as protected as the key asks for.
 struct IgnoredProtections {
     /// The security flags: if one of them is ignored, the member admits more than its operator wants.
     static let flags: [Flag] = [
@@ -26,6 +27,8 @@ struct IgnoredProtections {
         "allowedhostname": ("client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
     ]
 
+    /// The configuration that the file has produced.
+    var configuration: ServerConfiguration
     /// The values that the file has set, by the names of their flags.
     var inEffect: [String: FlagValue]
     /// The path of the configuration file.
@@ -44,15 +47,24 @@ struct IgnoredProtections {
             guard let name = names.last, Self.asksForSomething(key.value) else { continue }
             let written: String = key.path.joined(separator: ".")
             let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
-            // A key outside the `*-transport-security` sections is checked as a client setting. It is also checked as a
-            // key of the preceding section, because it may have lost its indentation.
-            let sides: [Bool] = section == nil ? [false, followsPeers] : [followsPeers]
-            let meant: [Flag] = sides.compactMap { Self.flag(meantBy: name, isAboutPeers: $0) }
-            for flag in meant { try check(key.value, of: flag, at: place) }
-            if meant.isEmpty, names.dropLast().last?.hasSuffix("transportsecurity") == true,
-                !Self.isKnown(name, inSectionOfPeers: followsPeers)
+            // A key outside the `*-transport-security` sections is checked as a client setting.
+            let isAboutPeers: Bool = section != nil && followsPeers
+            guard let flag = Self.flag(meantBy: name, isAboutPeers: isAboutPeers) else {
+                let isInSection: Bool = names.dropLast().last?.hasSuffix("transportsecurity") == true
+                if isInSection, !isHarmless(name, key.value, inSectionOfPeers: isAboutPeers) {
+                    throw ValueError("\(place) is no security setting, and would be ignored; correct or remove it")
+                }
+                continue
+            }
+            // etcd 3.3 trusted the authorities of both `ca-file` and `trusted-ca-file`. The second alone admits fewer.
+            if ["cafile", "peercafile"].contains(name), isTurnedOn(flag) { continue }
+            try check(key.value, of: flag, at: place)
+            // A key after the peers' section may have lost its indentation, if that section sets up TLS and lacks it.
+            let peers: SecurityOptions = configuration.peerSecurity
+            if section == nil, followsPeers, peers.hasCertificate || peers.autoTLS,
+                let peerFlag = Self.flag(meantBy: name, isAboutPeers: true), !isTurnedOn(peerFlag)
             {
-                throw ValueError("\(place) is no security setting, and would be ignored; correct or remove it")
+                try check(key.value, of: peerFlag, at: place)
             }
         }
     }
@@ -60,28 +72,64 @@ struct IgnoredProtections {
     /// Throws if a security flag or environment variable would be ignored because a configuration file is used. There
     /// is no error if the file turns on the same protection, even with another value.
     func check(_ flag: Flag, _ text: String, origin: String) throws(ValueError) {
-        if let value = inEffect[flag.name], Self.protects(value, as: flag) { return }
-        // A trusted CA file alone makes client certificates mandatory, so it stands in for `client-cert-auth`.
-        let authority: String = flag.name.replacing("client-cert-auth", with: "trusted-ca-file")
-        if case .text(let file)? = inEffect[authority], authority != flag.name, !file.isEmpty { return }
-        guard !text.isEmpty, Self.protects(try flag.parse(text, origin: origin), as: flag)
-        else { return }
+        if text.isEmpty || isTurnedOn(flag) { return }
+        if provides(try flag.parse(text, origin: origin), of: flag) { return }
         throw ValueError(
             "\(origin) would be ignored beside the configuration file \(path); set \"\(flag.fileKey)\" there")
     }
 
     private func check(_ node: YAMLValue, of flag: Flag, at place: String) throws(ValueError) {
         let entry: ConfigurationFile.Entry = ConfigurationFile.Entry(key: flag.fileKey, node: node)
-        if let value = try? entry.value(for: flag, origin: place)?.value,
-            value == inEffect[flag.name] || !Self.protects(value, as: flag)
-        {
-            return
-        }
+        var asked: FlagValue? = try? entry.value(for: flag, origin: place)?.value
+        // Nothing checks the type of an ignored key, so it may have a value such as a quoted "true".
+        if asked == nil, case .scalar(_, let text) = node { asked = try? flag.parse(text, origin: place) }
+        if let asked, provides(asked, of: flag) { return }
         let levels: [Substring] = flag.fileKey.split(separator: ".")
         let wanted: String =
             levels.count == 1
             ? "\"\(flag.fileKey)\" without indentation" : "\"\(levels[1])\" indented below one \"\(levels[0])\""
         throw ValueError("\(place) would be ignored; remove it, or write it once, in the first document, as \(wanted)")
+    }
+
+    /// Returns whether the file gives `flag` a value that protects the member.
+    private func isTurnedOn(_ flag: Flag) -> Bool {
+        inEffect[flag.name].map { Self.protects($0, as: flag) } ?? false
+    }
+
+    /// Returns whether the member is at least as protected as it would be with the value `asked` for `flag`.
+    private func provides(_ asked: FlagValue, of flag: Flag) -> Bool {
+        if asked == inEffect[flag.name] || !Self.protects(asked, as: flag) { return true }
+        switch (flag.name, asked) {
+        case ("client-cert-auth", _): return configuration.clientPort.requiresCertificates
+        case ("peer-client-cert-auth", _): return configuration.peerPort.requiresCertificates
+        // Only version 1.3 is above the default, however its name is spelt.
+        case ("tls-min-version", .text(let version)): return !version.hasSuffix("3") || isTurnedOn(flag)
+        // An empty list of origins admits none, whereas the other lists admit everything while they are empty.
+        case ("cors", .list(let origins)): return configuration.corsOrigins.allSatisfy { origins.contains($0) }
+        case (_, .list(let names)):
+            guard case .list(let allowed)? = inEffect[flag.name] else { return false }
+            return !allowed.isEmpty && allowed.allSatisfy { names.contains($0) }
+        default: return false
+        }
+    }
+
+    /// Returns whether a key in a `*-transport-security` section, which names none of the security flags, can be
+    /// ruled out as a request for a protection that the port lacks.
+    private func isHarmless(_ name: String, _ value: YAMLValue, inSectionOfPeers: Bool) -> Bool {
+        if Self.isKnown(name, inSectionOfPeers: inSectionOfPeers) { return true }
+        let port: PortSecurity = inSectionOfPeers ? configuration.peerPort : configuration.clientPort
+        // With auto TLS, a self-signed certificate would silently take the place of the one that the key names.
+        if ["peercertfile", "peerkeyfile"].contains(name) {
+            return port.options.hasCertificate || !port.options.autoTLS
+        }
+        if FlagTable.known.contains(where: { Self.letters($0.name[...]) == name }) { return true }
+        // The key is unknown, so only its value tells what it asks for. The demand for certificates is the only
+        // protection that is a switch.
+        switch value {
+        case .scalar(.bool(true), _), .scalar(.text, "true"): return port.requiresCertificates
+        case .scalar(_, let text): return text == port.options.trustedCAFile
+        case .sequence, .mapping: return false
+        }
     }
 
     private static func flag(meantBy name: String, isAboutPeers: Bool) -> Flag? {
@@ -93,11 +141,13 @@ struct IgnoredProtections {
         if let named = flags.first(where: { letters($0.name[...]) == name || letters($0.variable[...]) == name }) {
             return named
         }
+        if name.hasPrefix("peer") { return flag(meantBy: String(name.dropFirst("peer".count)), isAboutPeers: true) }
         // The two most important settings, the trusted CA file and client certificate auth, are recognized in other
         // spellings too.
-        guard name.contains("trustedca") || name.contains("cert") && name.contains("auth") else { return nil }
+        let namesAuthorities: Bool = name.contains("trustedca") || name.contains("cert") && name.contains("authorit")
+        guard namesAuthorities || name.contains("cert") && name.contains("auth") else { return nil }
         return flag(
-            meantBy: name.contains("trustedca") ? "trustedcafile" : "clientcertauth",
+            meantBy: namesAuthorities ? "trustedcafile" : "clientcertauth",
             isAboutPeers: isAboutPeers || name.contains("peer"))
     }
 

@@ -139,7 +139,18 @@ import Testing
         }
     }
 
-    @Test(arguments: [nil, "", "\n", "space \n", "two\nlines\n", "ze\0ro", String(repeating: "x", count: 73)])
+    @Test func whiteSpaceAroundThePasswordIsNoPartOfIt() async throws {
+        try await with { martlet, directory, flags in
+            try " se cret \t\r\n  \n".write(toFile: directory + "/password", atomically: true, encoding: .utf8)
+            try await withServer(martlet, arguments: flags) { server in
+                let client = try await AuthClient.connect(to: server)
+                #expect(try await !client.logIn("root", "se cret").isEmpty)
+                await client.close()
+            }
+        }
+    }
+
+    @Test(arguments: [nil, "", "\n", " \t\n", "two\nlines\n", "ze\0ro", String(repeating: "x", count: 73)])
     func aBadFileStopsTheStart(content: String?) async throws {
         try await with { martlet, directory, flags in
             try FileManager.default.removeItem(atPath: directory + "/password")

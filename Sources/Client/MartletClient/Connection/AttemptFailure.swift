@@ -45,7 +45,7 @@ struct AttemptFailure {
     private init(_ failure: CallError, _ answer: EtcdError?, from endpoint: String) {
         let status: GRPCStatus = failure.status
         let text: String = status.message
-        let (code, remedy): (ClientError.Code, Remedy) = answer.map(Self.meaning(of:)) ?? Self.meaning(of: status)
+        let (code, remedy): (ClientError.Code, Remedy) = answer.map(Self.meaning(of:)) ?? Self.meaning(of: failure)
         let message: String =
             switch code {
             case .timedOut: "context deadline exceeded at \(endpoint)"
@@ -78,12 +78,21 @@ struct AttemptFailure {
     }
 
     /// Classifies a transport failure, or a server error that `EtcdError` does not recognize.
-    private static func meaning(of status: GRPCStatus) -> (ClientError.Code, Remedy) {
-        switch status.code {
+    private static func meaning(of failure: CallError) -> (ClientError.Code, Remedy) {
+        switch failure.status.code {
         case GRPCStatus.deadlineExceeded: (.timedOut, .anotherMember)
         case GRPCStatus.unavailable, GRPCStatus.cancelled: (.unavailable, .anotherMember)
+        case _ where isBrokenStreamOfProxy(failure): (.unavailable, .anotherMember)
         default: (.refused, .none)
         }
+    }
+
+    /// Returns whether a proxy reports that its own stream to a member has broken. gRPC's libraries turn that into
+    /// `INTERNAL`, each with its own text, and turn a few resets into other codes.
+    private static func isBrokenStreamOfProxy(_ failure: CallError) -> Bool {
+        let status: GRPCStatus = failure.status
+        guard failure.origin == .server, !status.message.hasPrefix("martlet: ") else { return false }
+        return status.code == GRPCStatus.internal || status.message.contains("RST_STREAM")
     }
 
     private static let timeouts: [EtcdError] = [

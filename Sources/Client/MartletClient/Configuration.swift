@@ -20,7 +20,7 @@ extension EtcdClient {
         ///
         /// Calls and watches give up on a hung member after this interval plus ``keepaliveTimeout``. A call that is
         /// safe to retry gives up on it sooner if there are other endpoints. Servers close connections that ping more
-        /// often than every 5 seconds.
+        /// often than every 5 seconds. Each time that happens, the client doubles the interval of its pings.
         public var keepaliveInterval: Duration? = .seconds(10)
         /// How long the client waits for a member to answer a keepalive check.
         public var keepaliveTimeout: Duration = .seconds(5)

@@ -288,6 +288,30 @@ import Testing
         }
     }
 
+    /// The server ends each connection at its first ping. The read has not been taken, and goes on at the next one.
+    @Test func tooManyPingsDoublesTheInterval() async throws {
+        let interval: Duration = .milliseconds(100)
+        let lastSettings: Locked<ContinuousClock.Instant> = Locked(.now)
+        let silences: Locked<[Duration]> = Locked([])
+        let server = try await ScriptedServer { frame, client in
+            // The client reads the acknowledgement of its settings after this time, and is silent from then on.
+            if frame.kind == .settings, frame.flags == 0 { lastSettings.change { $0 = .now } }
+            guard frame.kind == .ping else { return }
+            silences.change { $0.append(.now - lastSettings.value) }
+            client.send([.goAway(last: 0, code: 11, reason: "too_many_pings")])
+        }
+        defer { server.close() }
+        var configuration: EtcdClient.Configuration = EtcdClient.Configuration(endpoints: [server.endpoint])
+        configuration.keepaliveInterval = interval
+        configuration.keepaliveTimeout = patience
+        try await withClient(configuration) { client in
+            let read: Task<Void, Never> = Task { _ = try? await client.get("k") }
+            defer { read.cancel() }
+            try await eventually { silences.value.count >= 4 }
+            for (number, silence) in silences.value.enumerated() { #expect(silence >= interval * (1 << number)) }
+        }
+    }
+
     @Test func anUnansweredPingEndsTheConnection() async throws {
         let server = try await ScriptedServer { _, _ in }
         defer { server.close() }

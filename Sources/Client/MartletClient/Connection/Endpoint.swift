@@ -38,14 +38,17 @@ final class Endpoint: MonitoredEndpoint {
     private let hooks: Hooks
     private let longestFailure: Duration
 
-    init(_ name: String, _ configuration: EtcdClient.Configuration, logger: Logger, _ hooks: Hooks) throws {
+    init(
+        _ name: String, _ configuration: EtcdClient.Configuration, pingInterval: PingInterval, logger: Logger,
+        _ hooks: Hooks
+    ) throws {
         let url = try endpointURL(name)
         self.name = name
         self.hooks = hooks
         let isSecure = url.isSecure || (configuration.tls != nil && !name.lowercased().hasPrefix("http://"))
         isLocal =
             url.isUnixSocket || ["localhost", "::1", "::", "0.0.0.0"].contains(url.host) || url.host.hasPrefix("127.")
-        route = try Route(to: url, isSecure: isSecure, configuration, logger: logger)
+        route = try Route(to: url, isSecure: isSecure, configuration, pingInterval: pingInterval, logger: logger)
         longestFailure = max(configuration.keepaliveTimeout.bounded, .seconds(1)) * 0.9
         state = Mutex(State(dial: Dial(route, disconnected: hooks.disconnected)))
     }

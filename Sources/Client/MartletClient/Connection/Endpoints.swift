@@ -34,7 +34,8 @@ final class Endpoints: Sendable {
             logger.info("an endpoint serves again", metadata: ["endpoint": "\(name)"])
         }
         self.dials = dials
-        make = { try Endpoint($0, configuration, logger: logger, hooks) }
+        let pingInterval: PingInterval = PingInterval(configuration.keepaliveInterval, logger: logger)
+        make = { try Endpoint($0, configuration, pingInterval: pingInterval, logger: logger, hooks) }
         given = try configuration.endpoints.map(make)
         self.logger = logger
         for endpoint in given { endpoint.start() }

@@ -12,6 +12,7 @@ internal import NIOPosix
 /// verification, SNI and `:authority` use the endpoint's name, whichever address is dialled.
 struct Route: Sendable {
     let configuration: EtcdClient.Configuration
+    let pingInterval: PingInterval
     let executor: LoopExecutor
     private let url: ServerURL
     private let handshake: Handshake?
@@ -19,13 +20,17 @@ struct Route: Sendable {
         private let proxy: ForwardProxy?
     #endif
 
-    init(to url: ServerURL, isSecure: Bool, _ configuration: EtcdClient.Configuration, logger: Logger) throws {
+    init(
+        to url: ServerURL, isSecure: Bool, _ configuration: EtcdClient.Configuration, pingInterval: PingInterval,
+        logger: Logger
+    ) throws {
         let loop: any EventLoop = (configuration.eventLoopGroup ?? MultiThreadedEventLoopGroup.singleton).next()
         guard ClientBootstrap(validatingGroup: loop) != nil else {
             throw ClientError(.configuration, "the event loops must be those of a MultiThreadedEventLoopGroup")
         }
         self.url = url
         self.configuration = configuration
+        self.pingInterval = pingInterval
         executor = LoopExecutor.of(loop)
         let tls = configuration.tls ?? EtcdClient.TLS()
         handshake = isSecure ? try tls.handshake(offering: ["h2"], logger: logger) : nil

@@ -37,6 +37,8 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private let scheme: String
     private let authority: String
     private let report: (Event) -> Void
+    private let pingInterval: PingInterval
+    private let continuation: HeaderContinuation = HeaderContinuation()
     private var context: ChannelHandlerContext?
     private var keepalive: Keepalive
     private var timer: (due: ContinuousClock.Instant, task: Scheduled<Void>)?
@@ -44,6 +46,8 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private var streams: [HTTP2StreamID: Call] = [:]
     private var nextStream: Int = 1
     private var maxStreams: Int = HTTP2Limits.defaultStreams
+    /// The server's limit on the headers of a request, as `size(of:)` counts them.
+    private var maxHeaderBytes: Int = .max
     /// The bytes that the server may still send on the connection.
     private var window: Int = HTTP2Limits.initialWindow
     /// The bytes that the client may still send on the connection.
@@ -64,12 +68,14 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     init(_ route: Route, report: @escaping (Event) -> Void) {
         scheme = route.isSecure ? "https" : "http"
         authority = route.authority
-        keepalive = Keepalive(route.configuration, now: .now)
+        pingInterval = route.pingInterval
+        keepalive = Keepalive(route.configuration, interval: route.pingInterval.current, now: .now)
         self.report = report
     }
 
     func install(on channel: any Channel) throws {
-        try channel.pipeline.syncOperations.addHandlers(WriteCoalescer(), HTTP2Limits.makeHandler(delegate: self), self)
+        try channel.pipeline.syncOperations.addHandlers(
+            WriteCoalescer(), continuation, HTTP2Limits.makeHandler(delegate: self), self)
     }
 
     private var hasCalls: Bool { !streams.isEmpty || !waiting.isEmpty }
@@ -111,17 +117,26 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private var isFinished: Bool { isDraining && streams.isEmpty }
 
     private func open(_ call: Call) {
+        var fields: HPACKHeaders = headers(of: call.head)
+        var continued: ByteBuffer?
+        if call.head.metadata.size < HeaderContinuation.threshold {
+            call.head.metadata.append(to: &fields)
+        } else {
+            do { continued = try encode(call.head.metadata, following: fields) } catch { return end(call, error) }
+        }
         guard !call.isCancelled, call.beginSending() else { return end(call, Self.declined) }
         let id: HTTP2StreamID = HTTP2StreamID(nextStream)
         nextStream += 2
         streams[id] = call
         call.stream.phase = .open(id)
         call.stream.earlierResets = sentResets
-        write(.headers(.init(headers: headers(of: call.head))), on: id)
+        if let continued { continuation.add(continued, to: id) }
+        write(.headers(.init(headers: fields)), on: id)
         sendNews(of: call, on: id)
         if nextStream >= Int(HTTP2StreamID.maxID) { beginDraining() }
     }
 
+    /// Returns the headers of a call, without its metadata.
     private func headers(of head: Call.Head) -> HPACKHeaders {
         let isQualified: Bool = head.method.utf8.contains(UInt8(ascii: "."))
         var headers: HPACKHeaders = HPACKHeaders()
@@ -138,8 +153,28 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         }
         headers.add(name: "te", value: "trailers")
         headers.add(name: "content-type", value: "application/grpc")
-        head.metadata.append(to: &headers)
         return headers
+    }
+
+    /// Encodes large metadata for CONTINUATION frames.
+    /// - Throws: if the server does not take such large headers. It might end the connection, and the other calls.
+    private func encode(_ metadata: Metadata, following first: HPACKHeaders) throws(CallError) -> ByteBuffer {
+        var fields: HPACKHeaders = HPACKHeaders()
+        metadata.append(to: &fields)
+        let size: Int = Self.size(of: first) + Self.size(of: fields)
+        guard size <= maxHeaderBytes else {
+            let text: String =
+                "the headers with the token and trace context have \(size) bytes; the server takes \(maxHeaderBytes)"
+            throw CallError(GRPCStatus(code: GRPCStatus.resourceExhausted, message: text), from: .client)
+        }
+        do { return try HeaderContinuation.encode(fields) } catch {
+            throw CallError(GRPCStatus(code: GRPCStatus.internal, message: "\(error)"), from: .client)
+        }
+    }
+
+    /// Returns the size of a list of fields, in which each field has an overhead of 32 bytes (RFC 9113 section 6.5.2).
+    private static func size(of fields: HPACKHeaders) -> Int {
+        fields.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 32 }
     }
 
     private func sendNews(of call: Call, on id: HTTP2StreamID) {
@@ -192,6 +227,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     }
 
     func wroteFrame(_ frame: HTTP2Frame) {
+        if case .headers = frame.payload { return continuation.expectHeaders(of: frame.streamID) }
         guard case .data(let data) = frame.payload else { return }
         sendWindow -= data.data.readableBytes
         if data.endStream { streams[frame.streamID]?.stream.hasSentEnd = true }
@@ -238,6 +274,7 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         case .settings(.settings(let settings)):
             for setting in settings where setting.parameter == .maxConcurrentStreams { maxStreams = setting.value }
             for setting in settings where setting.parameter == .initialWindowSize { initialSendWindow = setting.value }
+            for setting in settings where setting.parameter == .maxHeaderListSize { maxHeaderBytes = setting.value }
             guard !isEstablished else { break }
             isEstablished = true
             report(.established)
@@ -296,6 +333,9 @@ final class CallHandler: ChannelInboundHandler, NIOHTTP2FrameDelegate {
             let bytes: [UInt8] = Array(reason?.readableBytesView.prefix(Self.maxReasonBytes) ?? ByteBufferView())
             let text: String = String(decoding: bytes, as: UTF8.self).debugDescription
             firstError = firstError ?? CallError.unavailable("GOAWAY with error code \(code.networkCode): \(text)")
+            if code == .enhanceYourCalm, bytes.starts(with: "too_many_pings".utf8), let interval = keepalive.interval {
+                pingInterval.wasTooShort(interval)
+            }
         }
         beginDraining()
         for call in openCalls(above: last) { end(call, call.stream.isAnswered ? .closed : Self.declined, reset: nil) }

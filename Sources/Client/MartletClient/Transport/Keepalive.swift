@@ -13,7 +13,8 @@ struct Keepalive {
         case abort
     }
 
-    private let interval: Duration?
+    /// The silence after which the connection sends a ping; nil for never.
+    let interval: Duration?
     private let timeout: Duration
     private let idleTimeout: Duration
     private var lastRead: ContinuousClock.Instant
@@ -21,8 +22,8 @@ struct Keepalive {
     private var answerDue: ContinuousClock.Instant?
 
     /// Begins with the wait for the server's first frame.
-    init(_ configuration: EtcdClient.Configuration, now: ContinuousClock.Instant) {
-        interval = configuration.keepaliveInterval?.bounded
+    init(_ configuration: EtcdClient.Configuration, interval: Duration?, now: ContinuousClock.Instant) {
+        self.interval = interval
         timeout = configuration.keepaliveTimeout.bounded
         idleTimeout = configuration.idleTimeout
         lastRead = now

@@ -9,6 +9,9 @@ struct Metadata: Sendable {
 
     init(needsLeader: Bool) { self.needsLeader = needsLeader }
 
+    /// The bytes of the token and the trace context.
+    var size: Int { trace.reduce(token?.utf8.count ?? 0) { $0 + $1.name.utf8.count + $1.value.utf8.count } }
+
     /// Adds a field of the trace context. A field that gRPC does not allow is dropped, because a server would refuse
     /// the whole call for it, or would take it for one of the client's own.
     mutating func addTraceField(_ name: String, _ value: String) {

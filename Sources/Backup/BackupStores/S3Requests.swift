@@ -18,7 +18,8 @@ struct S3Refusal: StoreFailure, CustomStringConvertible {
 
     var description: String { "\(place): \(reason)" }
     var isTransient: Bool { [408, 429, 500, 502, 503, 504].contains(status) || Self.transientCodes.contains(code) }
-    var isPermanent: Bool { !isTransient && status < 500 }
+    /// Whether the settings must be wrong. A multipart upload that the store has forgotten can be made again.
+    var isPermanent: Bool { !isTransient && status < 500 && code != "NoSuchUpload" }
     private static let transientCodes: Set<String> = [
         "RequestTimeout", "SlowDown", "InternalError", "OperationAborted", "ThrottlingException",
         "KMS.ThrottlingException",

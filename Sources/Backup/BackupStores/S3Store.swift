@@ -1,3 +1,4 @@
+internal import Base
 internal import MartletBackupFormat
 internal import MartletOperations
 internal import MartletPlatformLinux
@@ -91,6 +92,7 @@ package final class S3Store: FileStore {
 
     private func send(_ input: BufferedSource, inPartsOf count: Int, to key: String, upload: String) throws {
         var parts: [String] = []
+        var sent: Fingerprint = Fingerprint()
         while case let part = try input.take(count), !part.isEmpty {
             let number: Int = parts.count + 1
             let answer: HTTPAnswer = try requests.sendPart(part, number: number, of: upload, to: key)
@@ -99,7 +101,18 @@ package final class S3Store: FileStore {
                 throw OperationError("\(name): a part has no ETag")
             }
             parts.append("<Part><PartNumber>\(number)</PartNumber><ETag>\(XMLText.escape(tag))</ETag></Part>")
+            sent.add(part)
         }
+        do { try complete(upload, of: key, from: parts, partBytes: count) } catch let refusal as S3Refusal
+            where !refusal.isTransient
+        {
+            // If the answer was lost, the request was repeated, and most stores refuse to complete an upload twice. An
+            // object of that name may also be from an earlier upload, so only its content shows that this one is done.
+            guard (try? fingerprint(of: key)) == sent else { throw refusal }
+        }
+    }
+
+    private func complete(_ upload: String, of key: String, from parts: [String], partBytes count: Int) throws {
         // The store may need minutes to join the parts.
         let answer: HTTPAnswer = try requests.send(
             .POST, key, query: ["uploadId": upload], headers: ["content-type": "application/xml"],
@@ -107,6 +120,24 @@ package final class S3Store: FileStore {
         guard XMLText(answer.body).closes("CompleteMultipartUploadResult") else {
             throw OperationError("\(name): the store has not confirmed the end of an upload")
         }
+    }
+
+    private func fingerprint(of key: String) throws -> Fingerprint {
+        let object: S3Object = S3Object(key: key, shown: key, requests)
+        var fingerprint: Fingerprint = Fingerprint()
+        while case let piece = try object.next(), !piece.isEmpty { fingerprint.add(piece) }
+        return fingerprint
+    }
+}
+
+/// The size and the checksum of an object, which is added piece by piece.
+private struct Fingerprint: Equatable {
+    private var size: Int = 0
+    private var checksum: CRC32C = CRC32C()
+
+    mutating func add(_ piece: [UInt8]) {
+        size += piece.count
+        checksum.update(piece)
     }
 }
 

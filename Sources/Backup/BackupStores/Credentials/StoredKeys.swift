@@ -45,18 +45,10 @@ struct StoredKeys: CredentialSource {
         guard let bytes = try? LinuxDisk().contents(of: path, limit: 1 << 20) else {
             throw OperationError("cannot read the credentials in \(path)")
         }
-        var values: [String: String] = [:]
-        var isInside = false
-        let text: String = String(decoding: bytes, as: UTF8.self)
-        for line in text.trimmingPrefix("\u{FEFF}").split(whereSeparator: \.isNewline) {
-            let line: String = String(line).trimmingWhitespace
-            let pair = line.split(maxSplits: 1) { $0 == "=" || $0 == ":" }.map { String($0).trimmingWhitespace }
-            if line.hasPrefix("[") {
-                isInside = line.hasPrefix("[\(profile)]")
-            } else if isInside, pair.count == 2 {
-                values[pair[0].uppercased()] = pair[1]
-            }
-        }
+        guard !bytes.contains(0) else { throw OperationError("\(path) has zero bytes, as in UTF-16; save it as UTF-8") }
+        var values: [String: String] = CredentialsFile(String(decoding: bytes, as: UTF8.self)).settings(of: profile)
+        // botocore still reads the token's former name.
+        values["AWS_SESSION_TOKEN"] = values["AWS_SESSION_TOKEN"] ?? values["AWS_SECURITY_TOKEN"]
         return values
     }
 }

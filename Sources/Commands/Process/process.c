@@ -6,7 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/syscall.h>
 #include <sys/types.h>
+#include <unistd.h>
 
 /* Replaces the C library's function. libdispatch gives each of its workers a nice value of its own, which undoes the
  * operator's in nearly all threads, and is fatal under `SystemCallFilter=~@resources`. It has no setting for that. */
@@ -28,6 +31,19 @@ void martlet_ignore_stray_signals(void) {
 }
 
 void martlet_name_process(const char *name) { prctl(PR_SET_NAME, name); }
+
+int martlet_adopt_orphans(void) { return prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L); }
+
+int martlet_open_child_exits(void) {
+    sigset_t signals;
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGCHLD);
+    return signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC);
+}
+
+int martlet_signal_process(int directory, int number) {
+    return (int)syscall(SYS_pidfd_send_signal, directory, number, NULL, 0);
+}
 
 static void *pass(void *gate) {
     pthread_mutex_lock(gate);

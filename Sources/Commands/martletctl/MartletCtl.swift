@@ -48,6 +48,7 @@ internal import NIOCore
     private static let singleThreads: Int = 6
 
     static func main() async {
+        if Terminal.words.first == LockGuard.argument { LockGuard.run(Array(Terminal.words.dropFirst())) }
         do {
             var invocation: Invocation = try Invocation(Terminal.words, root: self, syntax: syntax)
             try invocation.readEnvironment(ProcessInfo.processInfo.environment, prefix: "ETCDCTL_")

@@ -141,6 +141,12 @@ extension EtcdClient {
         return try result.get()
     }
 
+    /// Tells `observer` the earliest time at which a lease can expire, now and after each confirmed renewal.
+    /// - Parameter lease: the lease of a `withLease` or a lock whose body is running.
+    package func observeExpiry(of lease: LeaseID, _ observer: @escaping LeaseLifetime.ExpiryObserver) {
+        connections.renewals.lifetime(of: lease)?.observeExpiry(observer)
+    }
+
     /// Revokes a lease in up to two short tries, so that a hung member leaves time to try another member.
     private func release(_ lease: Lease) async {
         let client = withTimeout(min(timeout, lease.timeToLive / 5))

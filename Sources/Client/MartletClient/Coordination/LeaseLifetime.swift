@@ -3,6 +3,9 @@ internal import Synchronization
 /// Tracks the guaranteed lifetime of a lease: the time until which it certainly has not expired, by this machine's
 /// clock. Each confirmed renewal extends the lifetime, and the holder's work is cancelled when the lifetime ends.
 package final class LeaseLifetime: Sendable {
+    /// Gets the earliest time at which a lease can expire. It is called on an event loop, and must not block.
+    package typealias ExpiryObserver = @Sendable (ContinuousClock.Instant) -> Void
+
     private struct State {
         /// When the last confirmed renewal was sent.
         var renewed: ContinuousClock.Instant
@@ -14,6 +17,7 @@ package final class LeaseLifetime: Sendable {
         var failure: (error: ClientError, isRefusal: Bool)?
         var alarm: ClockTimer?
         var isOver: Bool = false
+        var observer: ExpiryObserver?
     }
 
     package let lease: Lease
@@ -48,8 +52,17 @@ package final class LeaseLifetime: Sendable {
             $0.took = took
             $0.hasBeenRenewed = true
             $0.failure = nil
+            $0.observer?(sent + lease.timeToLive)
         }
         decided.open()
+    }
+
+    /// Calls `observer` now, and after each confirmed renewal.
+    func observeExpiry(_ observer: @escaping ExpiryObserver) {
+        state.withLock { state in
+            state.observer = observer
+            observer(state.renewed + lease.timeToLive)
+        }
     }
 
     /// Records a failed renewal.

@@ -105,6 +105,11 @@ package final class Renewals: Sendable {
         }?.timer.cancel()
     }
 
+    /// Returns the lifetime of a lease, or nil if the client does not hold that lease. O(leases).
+    func lifetime(of lease: LeaseID) -> LeaseLifetime? {
+        state.withLock { $0.entries.values.map(\.holder.leaseLifetime) }.first { $0.lease.id == lease }
+    }
+
     // MARK: Batches
 
     /// The leases of a batch that are still held, and have had no answer.

@@ -9,5 +9,14 @@ void martlet_ignore_stray_signals(void);
 /* Sets the name that `ps -C` and `pkill` look for. To be called on the main thread. */
 void martlet_name_process(const char *name);
 
+/* Makes this process the parent of those descendants whose own parent exits. Returns 0, or -1 with errno set. */
+int martlet_adopt_orphans(void);
+
+/* Returns a non-blocking signalfd for SIGCHLD, which all threads must have blocked, or -1 with errno set. */
+int martlet_open_child_exits(void);
+
+/* Signals the process whose directory in /proc is open as `directory`. Returns 0, or -1 with errno set. */
+int martlet_signal_process(int directory, int number);
+
 /* Ends the process unless so many more threads can run. Where one is refused, NIO traps and libdispatch hangs. */
 void martlet_require_threads(int wanted);

@@ -10,10 +10,15 @@ struct Lock: ClientCommand {
         "lock NAME [-- PROGRAM…]", "Holds a lock while a program runs, or until a signal.",
         """
         PROGRAM gets ETCD_LOCK_KEY, and ETCD_LOCK_REV, which rises from holder to holder. If the lock cannot be kept, \
-        it gets SIGTERM before another one can have it. Signals to martletctl do not reach it.
+        or martletctl is killed, PROGRAM and all its descendants get SIGTERM, and SIGKILL at most a second later. \
+        While PROGRAM runs, martletctl ignores SIGINT and SIGTERM.
 
           martletctl lock backup -- ./backup.sh
         """)
+
+    /// The share of the lease's time to live that is left when the program is killed at the latest. The client gives
+    /// the lock up earlier, when a tenth is left, so the program has the time in between to obey `SIGTERM`.
+    private static let killMargin: Double = 0.02
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [Bytes] = []
@@ -21,10 +26,13 @@ struct Lock: ClientCommand {
 
     func run(_ session: Session) async throws {
         try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
+        guard session.terminator != operands.count else {
+            throw CommandFailure(.arguments, "found the separator --, but no program after it")
+        }
         let client: EtcdClient = try session.client
         let program: [Bytes] = Array(operands.dropFirst())
-        // Signals are ignored while the user's program runs under the lock. If a signal ended a script, the script's
-        // child processes would keep running without the lock.
+        // Signals are ignored while the user's program runs under the lock. The keyboard's signals reach the program
+        // itself, which keeps the lock while it cleans up.
         let isRunning: Shared<Bool> = Shared(false)
         let ignoresSignals: @Sendable () -> Bool = { isRunning.value }
         let status: Int32 = try await untilSignal(unless: ignoresSignals) {
@@ -34,7 +42,10 @@ struct Lock: ClientCommand {
                 if program.isEmpty { return try await session.hold(response) }
                 isRunning.change { $0 = true }
                 try Task.checkCancellation()
-                return try await execute(
+                let guarded: GuardedProgram = try GuardedProgram()
+                let margin: Duration = lock.lease.timeToLive * Self.killMargin
+                client.observeExpiry(of: lock.lease.id) { guarded.allow(until: $0 - margin) }
+                return try await guarded.run(
                     program,
                     adding: [
                         "ETCD_LOCK_KEY": Array(lock.key.data),

@@ -36,30 +36,55 @@ func endProcess(after time: Duration) {
 /// Restores the default actions of `SIGINT` and `SIGTERM`, which ``untilSignal(unless:_:)`` leaves ignored.
 func restoreSignals() { for number in [SIGINT, SIGTERM] { signal(number, SIG_DFL) } }
 
-/// Runs a program without a shell and without input. The program gets `SIGTERM` when the task is cancelled.
-///
-/// swift-subprocess cannot do this. It closes the descriptors that a script passes to the program, and skips relative
-/// entries of `PATH`. In a static program it also needs `clone3`, which old container runtimes refuse with `EPERM`.
-/// - Returns: the program's exit code, or 255 if a signal has ended it.
+/// The exit code that stands for a program that a signal has ended.
+let signalledExitCode: Int32 = 255
+
+/// Runs a program without a shell and without input.
+/// - Returns: the program's exit code, or `signalledExitCode`.
 func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws -> Int32 {
-    let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }
-        .map { Array("\($0.key)=\($0.value)".utf8) }
-    let pid: pid_t = try spawn(words.map(\.bytes), inherited + variables.map { Array("\($0.key)=".utf8) + $0.value })
-    // The child keeps its process ID until it is reaped below, so the signal cannot reach another process.
+    keepExitStatuses()
+    let child: pid_t = try spawn(words.map(\.bytes), environment(adding: variables))
+    return exitCode(of: await awaitExit(of: child)) ?? signalledExitCode
+}
+
+/// Makes the kernel keep children until they are reaped. It would not if this process had inherited an ignored
+/// `SIGCHLD`, and a failed program would then pass for a successful one.
+func keepExitStatuses() { signal(SIGCHLD, SIG_DFL) }
+
+/// Waits until a child has exited, reaps it, and returns its wait status.
+/// - Parameter onCancel: called if the task is cancelled. The child still has its process ID then.
+func awaitExit(of child: pid_t, onCancel: @Sendable () -> Void = {}) async -> Int32 {
     await withTaskCancellationHandler {
-        await withCheckedContinuation { waiter in
-            DispatchQueue(label: "child").async {
-                var info: siginfo_t = siginfo_t()
-                while waitid(P_PID, id_t(pid), &info, WEXITED | WNOWAIT) != 0, errno == EINTR {}
-                waiter.resume()
-            }
+        await onOwnThread {
+            var info: siginfo_t = siginfo_t()
+            while waitid(P_PID, id_t(child), &info, WEXITED | WNOWAIT) != 0, errno == EINTR {}
         }
     } onCancel: {
-        kill(pid, SIGTERM)
+        onCancel()
     }
     var status: Int32 = 0
-    waitpid(pid, &status, 0)
-    return status & 0x7F == 0 ? status >> 8 & 0xFF : 255
+    waitpid(child, &status, 0)
+    return status
+}
+
+/// Returns the exit code in a wait status, or nil if a signal has ended the process.
+func exitCode(of status: Int32) -> Int32? { status & 0x7F == 0 ? status >> 8 & 0xFF : nil }
+
+/// Runs blocking work without taking a thread of Swift's cooperative pool.
+func onOwnThread(_ work: @escaping @Sendable () -> Void) async {
+    await withCheckedContinuation { (waiter: CheckedContinuation<Void, Never>) in
+        DispatchQueue(label: "child").async {
+            work()
+            waiter.resume()
+        }
+    }
+}
+
+/// Returns this process's environment as `NAME=VALUE` strings, with `variables` added or replaced.
+func environment(adding variables: [String: [UInt8]] = [:]) -> [[UInt8]] {
+    let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }
+        .map { Array("\($0.key)=\($0.value)".utf8) }
+    return inherited + variables.map { Array("\($0.key)=".utf8) + $0.value }
 }
 
 /// Replaces this process with the program in `words`. If `background` is given, that program is first started as a
@@ -67,9 +92,7 @@ func execute(_ words: [Bytes], adding variables: [String: [UInt8]]) async throws
 func replaceProcess(by words: [[UInt8]], leaving background: [[UInt8]]?) throws -> Never {
     // With SIGCHLD ignored the kernel reaps the child, even after this process has been replaced.
     signal(SIGCHLD, SIG_IGN)
-    if let background {
-        _ = try spawn(background, ProcessInfo.processInfo.environment.map { Array("\($0.key)=\($0.value)".utf8) })
-    }
+    if let background { _ = try spawn(background, environment()) }
     // The next program must not inherit our connections, our ignored signals or this thread's signal mask.
     for name in (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? [] {
         if let descriptor = Int32(name), descriptor > STDERR_FILENO { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
@@ -83,10 +106,21 @@ func replaceProcess(by words: [[UInt8]], leaving background: [[UInt8]]?) throws 
     throw CommandFailure(.failed, "exec: \(GoString.quote(words[0])): \(String(cString: strerror(errno)))")
 }
 
-private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t {
+/// Starts a program without a shell, and returns its process ID.
+///
+/// swift-subprocess cannot do this. It closes the descriptors that a script passes to the program, and skips relative
+/// entries of `PATH`. In a static program it also needs `clone3`, which old container runtimes refuse with `EPERM`.
+/// - Parameters:
+///   - file: the file to run, if that is not the first word.
+///   - input: the descriptor that becomes the program's standard input; nil for `/dev/null`.
+///   - blocksSignals: whether the program begins with all signals blocked, instead of none.
+func spawn(
+    _ words: [[UInt8]], _ environment: [[UInt8]], file: [UInt8]? = nil, input: Int32? = nil, blocksSignals: Bool = false
+) throws -> pid_t {
+    let file: [UInt8] = file ?? words[0]
     // SAFETY: The strings are zero-terminated copies in lists that end in nil. They are freed after the call.
     typealias Strings = [UnsafeMutablePointer<CChar>?]
-    let lists: [Strings] = [words, environment].map {
+    let lists: [Strings] = [words, environment, [file]].map {
         $0.map { strdup($0.map(CChar.init(truncatingIfNeeded:)) + [0]) } + [nil]
     }
     defer { for string in lists.joined() { free(string) } }
@@ -100,16 +134,20 @@ private func spawn(_ words: [[UInt8]], _ environment: [[UInt8]]) throws -> pid_t
     }
     // Reset the child's signals, or it would inherit those that this process ignores or this thread blocks.
     var all = sigset_t()
-    var none = sigset_t()
     sigfillset(&all)
+    var blocked: sigset_t = blocksSignals ? all : sigset_t()
     posix_spawnattr_setsigdefault(&attributes, &all)
-    posix_spawnattr_setsigmask(&attributes, &none)
+    posix_spawnattr_setsigmask(&attributes, &blocked)
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK))
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+    if let input {
+        posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO)
+    } else {
+        posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
+    }
     var pid: pid_t = 0
-    let failure: Int32 = lists[0][0].map { posix_spawnp(&pid, $0, &actions, &attributes, lists[0], lists[1]) } ?? ENOENT
+    let failure: Int32 = lists[2][0].map { posix_spawnp(&pid, $0, &actions, &attributes, lists[0], lists[1]) } ?? ENOENT
     guard failure == 0 else {
-        throw CommandFailure(.failed, "exec: \(GoString.quote(words[0])): \(String(cString: strerror(failure)))")
+        throw CommandFailure(.failed, "exec: \(GoString.quote(file)): \(String(cString: strerror(failure)))")
     }
     return pid
 }

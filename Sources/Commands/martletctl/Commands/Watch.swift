@@ -10,10 +10,14 @@ struct Watch: ClientCommand {
         "watch [KEY [END]] [-- PROGRAM…]", "Prints the changes of keys as they happen.",
         """
         PROGRAM runs for each change, with ETCD_WATCH_KEY, ETCD_WATCH_VALUE, ETCD_WATCH_EVENT_TYPE and \
-        ETCD_WATCH_REVISION. ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END may stand for KEY and END.
+        ETCD_WATCH_REVISION, the revision of that change. ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END may stand \
+        for KEY and END.
 
           martletctl watch /config/ --prefix -- systemctl reload nginx
         """)
+
+    /// The flags that describe a single watch. Only these may stand on a line of `--interactive`.
+    private static let flagsOfOneWatch: Set<String> = ["prefix", "rev", "prev-kv", "progress-notify"]
 
     @OptionGroup(visibility: .hidden) var globals: Globals
     @Argument(help: .private) var operands: [Bytes] = []
@@ -66,7 +70,7 @@ struct Watch: ClientCommand {
                 try session.printer.show(response)
                 for event in response.events where !program.isEmpty {
                     let variables: [String: String] = [
-                        "ETCD_WATCH_REVISION": "\(response.header.revision)",
+                        "ETCD_WATCH_REVISION": "\(event.kv.modRevision)",
                         "ETCD_WATCH_EVENT_TYPE": "\"\(event.typeName)\"",
                         "ETCD_WATCH_KEY": GoString.quote(event.kv.key),
                         "ETCD_WATCH_VALUE": GoString.quote(event.kv.value),
@@ -83,15 +87,23 @@ struct Watch: ClientCommand {
     }
 
     private func converse(_ session: Session) async throws {
+        let advice: String =
+            "with --interactive, the keys, the flags and the program of a watch belong on its line of the input"
+        try operands.require(0...0, advice)
+        guard !prefix, rev == 0, !prevKv, !progressNotify else { throw CommandFailure(.arguments, advice) }
         let client = try session.client
         while let line = await StandardInput.nextLine() {
             let words: [[UInt8]] = GoString.words(of: line) ?? []
             switch words.first.map({ String(decoding: $0, as: UTF8.self) }) {
-            case "progress": client.requestProgress()
+            case "progress" where words.count == 1: client.requestProgress()
+            case "progress": Terminal.note("Invalid command \(GoString.quote(line)) (progress takes no arguments)")
             case "watch":
                 do {
                     let invocation: Invocation = try Invocation(
                         Array(words.dropFirst()), root: Self.self, syntax: MartletCtl.syntax)
+                    if let other = invocation.settings.first(where: { !Self.flagsOfOneWatch.contains($0.name) }) {
+                        throw CommandFailure(.arguments, "--\(other.name) belongs on the command line of martletctl")
+                    }
                     let (request, program): (Etcdserverpb_WatchCreateRequest, [Bytes]) = try Self.parse(
                         invocation.arguments
                     )

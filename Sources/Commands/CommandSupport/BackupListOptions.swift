@@ -19,7 +19,7 @@ package struct BackupListOptions: ParsableArguments {
     package init() {}
 
     package func run(writeOut: String) throws {
-        guard directory.count == 1 else { throw CommandFailure(.arguments, "backup list takes one directory or URL") }
+        try directory.require(1...1, "backup list takes one directory or URL")
         let format: OutputFormat = try OutputFormat(named: writeOut)
         let location = try keys.location(directory[0])
         let listing: BackupListing = try BackupListing(of: location, verifying: verify)

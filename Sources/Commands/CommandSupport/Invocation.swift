@@ -34,6 +34,8 @@ package struct Invocation {
     package private(set) var wantsHelp: Bool = false
     private let syntax: Syntax
     private var kinds: [String: Kind]
+    /// The names of the settings that come from variables.
+    private var inherited: Set<String> = []
 
     package init(_ words: [[UInt8]], root: any ParsableCommand.Type, syntax: Syntax) throws {
         self.syntax = syntax
@@ -55,9 +57,21 @@ package struct Invocation {
             }
             if Self.isFlag(word) { try read(word, &flags) } else { operands.append(word) }
         }
+        guard wantsHelp || operands.isEmpty || command.configuration.subcommands.isEmpty else {
+            throw CommandFailure(.failed, "the whole name of the command must come before --")
+        }
     }
 
     package func has(_ name: String) -> Bool { settings.contains { $0.name == name } }
+
+    /// Returns whether the setting `name` was given as a flag, and not by a variable.
+    package func isOnCommandLine(_ name: String) -> Bool { has(name) && !inherited.contains(name) }
+
+    /// The names of the given settings that every command accepts, in the order given.
+    package var globalSettings: [String] {
+        let globals: [String: Kind] = Self.kinds(of: syntax.globals)
+        return settings.map(\.name).filter { globals[$0] != nil }
+    }
 
     /// Takes the global flags from variables such as `ETCDCTL_DIAL_TIMEOUT`.
     package mutating func readEnvironment(_ environment: [String: String], prefix: String) throws {
@@ -71,7 +85,9 @@ package struct Invocation {
                     "conflicting environment variable is shadowed by corresponding command-line flag: unset "
                         + "\(variable), or leave out --\(name)")
             }
-            if !value.isEmpty { try set(name, value) }
+            if value.isEmpty { continue }
+            try set(name, value)
+            inherited.insert(name)
         }
     }
 
@@ -135,14 +151,17 @@ package struct Invocation {
             if end < word.count { value = word[(end + 1)...] }
         } else {
             let letter: Character = Character(Unicode.Scalar(word[1]))
-            guard let long = letter == "h" ? "help" : syntax.letters[letter] else {
+            // A longer word that begins with `-h` is no request for help, which would succeed and do nothing.
+            guard let long = letter == "h" && word.count == 2 ? "help" : syntax.letters[letter] else {
+                let shown: String = word.count > 2 ? "-\(letter)…" : "-\(letter)"
                 throw CommandFailure(
-                    .failed, "unknown shorthand flag -\(letter); put -- before a key or value that begins with a dash")
+                    .failed, "unknown shorthand flag \(shown); put -- before a key or value that begins with a dash")
             }
             name = long
             if word.count > 2 { value = word[(word[2] == UInt8(ascii: "=") ? 3 : 2)...] }
         }
         if name == "help" {
+            guard value == nil else { throw CommandFailure(.failed, "--help takes no value") }
             wantsHelp = true
             return
         }

@@ -71,9 +71,7 @@ package struct RestoreOptions: ParsableArguments {
     }
 
     package func run() throws {
-        guard file.count == 1 else {
-            throw CommandFailure(.arguments, "snapshot restore requires exactly one argument")
-        }
+        try file.require(1...1, "snapshot restore requires exactly one argument")
         var restore: Restore = try settings()
         restore.checksVersion = true
         let mayRepeatRevisions: Bool = try bumpRevision == nil && !restore.useDefaultBump()
@@ -111,7 +109,7 @@ package struct StatusOptions: ParsableArguments {
     package init() {}
 
     package func run(writeOut: String, lockTimeout: Duration) throws {
-        guard file.count == 1 else { throw CommandFailure(.arguments, "snapshot status requires exactly one argument") }
+        try file.require(1...1, "snapshot status requires exactly one argument")
         let format: OutputFormat = try OutputFormat(named: writeOut)
         let status: SnapshotStatus = try Terminal.withProgress("reading") {
             try DatabaseFile(file[0], lockTimeout: lockTimeout).status(progress: $0)

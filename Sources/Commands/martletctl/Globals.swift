@@ -31,4 +31,17 @@ struct Globals: ParsableArguments {
     @Option(help: "The end of those records' service name.") var discoverySrvName: String = ""
     @Option(help: "With false, only records for TLS count.") var insecureDiscovery: Switch = true
     @Flag(help: "Logs what the client does.") var debug: Bool = false
+
+    /// Throws if the command line names endpoints or a user that another setting would replace. A variable may be
+    /// replaced, because it is set for many commands.
+    func requireEffect(of invocation: Invocation) throws {
+        if invocation.isOnCommandLine("endpoints"), !endpoints.values.isEmpty, !discoverySrv.isEmpty {
+            throw CommandFailure(
+                .arguments, "--endpoints has no effect beside --discovery-srv or ETCDCTL_DISCOVERY_SRV; give only one")
+        }
+        if invocation.isOnCommandLine("user"), !user.isEmpty, !authJwtToken.isEmpty {
+            throw CommandFailure(
+                .arguments, "--user has no effect beside --auth-jwt-token or ETCDCTL_AUTH_JWT_TOKEN; give only one")
+        }
+    }
 }

@@ -19,6 +19,7 @@ final class Session: Sendable {
     private let made: Mutex<(settings: EtcdClient.Configuration, client: EtcdClient?)?> = Mutex(nil)
 
     init(_ globals: Globals, _ invocation: Invocation) throws {
+        try globals.requireEffect(of: invocation)
         self.globals = globals
         printer = Printer(format: try OutputFormat(named: globals.writeOut), isHex: globals.hex)
         hasCommandTimeout = invocation.has("command-timeout")

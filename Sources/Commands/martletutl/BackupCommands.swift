@@ -57,9 +57,7 @@ struct Backup: ParsableCommand {
         @OptionGroup var globals: Globals
 
         func run() throws {
-            guard options.file.count == 1 else {
-                throw CommandFailure(.arguments, "backup restore takes one directory or URL")
-            }
+            try options.file.require(1...1, "backup restore takes one directory or URL")
             guard !options.skipHashCheck else {
                 throw CommandFailure(.arguments, "--skip-hash-check is for snapshots: a backup is always verified")
             }
@@ -86,6 +84,11 @@ struct Backup: ParsableCommand {
                 Terminal.note(
                     "warning: leases with an unknown time to live have got that of the next snapshot: "
                         + "\(point.inferredLeases.count)")
+            }
+            if point.tenant != nil {
+                Terminal.note(
+                    "Start the members with --auto-compaction-retention, such as 24h: only root may compact, so the "
+                        + "tenant's clients cannot keep the history from filling the store.")
             }
             Terminal.print(
                 format == .json ? json(point, newCluster).text : text(point, newCluster, settings.dataDirectory))

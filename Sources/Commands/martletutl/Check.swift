@@ -46,6 +46,9 @@ struct Check: ParsableCommand {
     }
 
     private func check(snapshot path: String) throws {
+        guard walDir == nil else {
+            throw CommandFailure(.arguments, "--wal-dir goes with a data directory, and \(path) is a file")
+        }
         let file: DatabaseFile = DatabaseFile(path, lockTimeout: globals.timeout.duration)
         do { try Terminal.withProgress("checking") { try file.check(progress: $0) }.forEach(Terminal.print) } catch {
             Terminal.print("problem: snapshot: \(error)")

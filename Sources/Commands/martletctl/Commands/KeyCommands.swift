@@ -32,7 +32,8 @@ struct Get: ClientCommand {
     @Flag(help: "Has the server send the keys in parts (3.7).") var stream: Bool = false
 
     func request() throws -> Etcdserverpb_RangeRequest {
-        try operands.require(1...Int.max, "get command needs one argument as key and an optional argument as range_end")
+        try operands.requireApartFromEmptyWords(
+            1...2, "get command needs one argument as key and an optional argument as range_end")
         var request: Etcdserverpb_RangeRequest = Etcdserverpb_RangeRequest()
         (request.key, request.rangeEnd) = try bounds(operands[...], prefix: prefix, fromKey: fromKey)
         guard !(keysOnly && countOnly) else {
@@ -112,7 +113,7 @@ struct Put: ClientCommand {
 
     func request(input: () throws -> [UInt8]) throws -> Etcdserverpb_PutRequest {
         let usage: String = "put command needs 1 argument and input from stdin or 2 arguments"
-        try operands.require(1...Int.max, usage)
+        try operands.requireApartFromEmptyWords(1...2, usage + "; put quotes around a value with spaces")
         var request: Etcdserverpb_PutRequest = Etcdserverpb_PutRequest()
         if ignoreValue {
             try operands.require(1...1, "put command needs only 1 argument when 'ignore-value' is set")

@@ -18,6 +18,9 @@ struct Defrag: ClientCommand {
     @Option(help: "Works on this stopped member's directory instead.", completion: .directory) var dataDir: String?
 
     func run(_ session: Session) async throws {
+        guard dataDir == nil || !choice.cluster else {
+            throw CommandFailure(.arguments, "give --data-dir or --cluster, not both")
+        }
         if let dataDir { return try DatabaseFile(inDirectory: dataDir, lockTimeout: .seconds(10)).defragment() }
         var hasFailed: Bool = false
         for endpoint in try await session.endpoints(ofCluster: choice.cluster) {

@@ -60,7 +60,7 @@ struct MemberCommands: ParsableCommand {
 
         func run(_ session: Session) async throws {
             let name: String = try operands.only(
-                operands.isEmpty ? "member name not provided" : "too many arguments; URLs follow --peer-urls")
+                operands.isEmpty ? "member name not provided" : "URLs follow --peer-urls")
             let urls: [String] = try split(peerUrls)
             let response: Etcdserverpb_MemberAddResponse = try await session.call(
                 "Cluster/MemberAdd",
@@ -188,7 +188,7 @@ struct MoveLeader: ClientCommand {
 }
 
 private func member(_ operands: [String]) throws -> UInt64 {
-    try hexadecimal(operands.only("member ID is not provided; `member list` shows them"), of: "member")
+    try hexadecimal(operands.only("one member ID is needed; `member list` shows them"), of: "member")
 }
 
 private func split(_ urls: String) throws -> [String] {

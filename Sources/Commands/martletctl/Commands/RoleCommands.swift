@@ -75,10 +75,8 @@ struct RoleCommands: ParsableCommand {
         @Flag(help: "KEY and all keys behind it.") var fromKey: Bool = false
 
         func bounds(of operands: ArraySlice<Bytes>) throws -> (key: Data, end: Data) {
-            let isEmpty: Bool = operands.first?.bytes.isEmpty == true
-            let (key, end): (Data, Data) = try martletctl.bounds(
-                operands.prefix(isEmpty ? 1 : 2), prefix: prefix, fromKey: fromKey)
-            return (isEmpty ? Data([0]) : key, end)
+            let (key, end): (Data, Data) = try martletctl.bounds(operands, prefix: prefix, fromKey: fromKey)
+            return (key.isEmpty ? Data([0]) : key, end)
         }
     }
 
@@ -92,8 +90,8 @@ struct RoleCommands: ParsableCommand {
         @OptionGroup var keys: Keys
 
         func run(_ session: Session) async throws {
-            try operands.require(
-                3...Int.max, "role grant command requires role name, permission type, and key [endkey] as its argument")
+            try operands.requireApartFromEmptyWords(
+                3...4, "role grant command requires role name, permission type, and key [endkey] as its argument")
             let types: [String: Authpb_Permission.TypeEnum] = ["read": .read, "write": .write, "readwrite": .readwrite]
             guard let type = types[operands[1].argument.lowercased()] else {
                 throw CommandFailure(.arguments, "invalid permission type; use read, write or readwrite")
@@ -103,6 +101,11 @@ struct RoleCommands: ParsableCommand {
                 $0.perm.permType = type
             }
             (request.perm.key, request.perm.rangeEnd) = try keys.bounds(of: operands[2...])
+            // The empty word may be a script's unset variable. Taking it for the first key would grant all keys before
+            // the one that was meant.
+            guard !operands[2].bytes.isEmpty || operands.dropFirst(3).allSatisfy(\.bytes.isEmpty) else {
+                throw CommandFailure(.arguments, "KEY is empty, and END follows; name the first key of the range")
+            }
             let response: Etcdserverpb_AuthRoleGrantPermissionResponse
             do {
                 response = try await session.client.call("Auth/RoleGrantPermission", request, as: .change)
@@ -133,8 +136,8 @@ struct RoleCommands: ParsableCommand {
         @OptionGroup var keys: Keys
 
         func run(_ session: Session) async throws {
-            try operands.require(
-                2...Int.max, "role revoke-permission command requires role name and key [endkey] as its argument")
+            try operands.requireApartFromEmptyWords(
+                2...3, "role revoke-permission command requires role name and key [endkey] as its argument")
             var request: Etcdserverpb_AuthRoleRevokePermissionRequest = .with { $0.role = operands[0].argument }
             (request.key, request.rangeEnd) = try keys.bounds(of: operands[1...])
             let response: Etcdserverpb_AuthRoleRevokePermissionResponse = try await session.call(

@@ -11,6 +11,9 @@ struct NewUserOptions: ParsableArguments {
 
     /// Returns the user's name from the operand `NAME[:PASSWORD]`, and the password if the command line has one.
     func parse(_ operand: String) throws -> (name: String, given: String?) {
+        guard !noPassword || newUserPassword.isEmpty else {
+            throw CommandFailure(.arguments, "give --no-password or --new-user-password, not both")
+        }
         if noPassword { return (operand, nil) }
         guard newUserPassword.isEmpty else { return (operand, newUserPassword) }
         let (name, given): (String, String?) = operand.splitAtColon

@@ -2,18 +2,6 @@ internal import FoundationEssentials
 internal import MartletClient
 internal import MartletCommandSupport
 
-// Commands take their operands as an array and check the count themselves, because a wrong count has its own exit code.
-extension Array {
-    func require(_ counts: ClosedRange<Int>, _ message: String) throws {
-        guard counts.contains(count) else { throw CommandFailure(.arguments, message) }
-    }
-
-    func only(_ message: String) throws -> Element {
-        try require(1...1, message)
-        return self[0]
-    }
-}
-
 extension Bytes {
     var data: Data { Data(bytes) }
 }

@@ -81,7 +81,8 @@ package enum GoString {
     package static func isSpace(_ byte: UInt8) -> Bool { byte == 32 || (9...13).contains(byte) }
 
     /// Splits a line of input into words. A word is bare, literal in single quotes, or in double quotes with escapes.
-    /// Returns nil if a quoted word is malformed.
+    /// Returns nil if a quoted word is malformed, or if text follows its closing quote. A shell would make one word of
+    /// both, so taking that text for the next word would shift the operands.
     package static func words(of line: [UInt8]) -> [[UInt8]]? {
         var rest = line[...]
         var words: [[UInt8]] = []
@@ -101,6 +102,7 @@ package enum GoString {
                 words.append(Array(word))
                 rest = rest[word.endIndex...]
             }
+            if let next = rest.first, !isSpace(next) { return nil }
         }
     }
 }

@@ -49,6 +49,16 @@ import Testing
         #expect(throws: CommandFailure.self) { try parse(line, ["T_WRITE_OUT": "table"]) }
     }
 
+    /// Each of these lines could pass for a request for help, which succeeds and does nothing.
+    @Test(arguments: ["-- put k v", "put k -hello", "put k v --help=false"])
+    func wordsDoNotVanishIntoTheHelp(line: String) throws {
+        func invocation(_ line: String) throws -> Invocation {
+            try Invocation(line.split(separator: " ").map { Array($0.utf8) }, root: Root.self, syntax: Self.syntax)
+        }
+        #expect(throws: CommandFailure.self) { try invocation(line) }
+        for help in ["put k -h", "put k --help", "help put k", "-h -- put"] { #expect(try invocation(help).wantsHelp) }
+    }
+
     @Test func operandsAreAnyBytes() throws {
         var random = SeededGenerator(seed: 1)
         let parts =
@@ -75,7 +85,7 @@ import Testing
         #expect(
             GoString.words(of: Array(#" put 'a "b' "\101\x42" c"d "#.utf8))
                 == ["put", "a \"b", "AB", "c\"d"].map { Array($0.utf8) })
-        for line in [#""open"#, "'open", #""\q""#, #""\x4""#, #""\400""#, #""\ud800""#] {
+        for line in [#""open"#, "'open", #""\q""#, #""\x4""#, #""\400""#, #""\ud800""#, #""a"b"#, "'a''b'"] {
             #expect(GoString.words(of: Array(line.utf8)) == nil)
         }
     }

@@ -10,8 +10,8 @@ struct Txn: ClientCommand {
         "txn", "Carries out a transaction from standard input.",
         """
         The input has three parts, each ended by an empty line: conditions, the requests for when all hold, and those \
-        for when one does not. Only empty lines may follow. A condition compares value, version, create, mod or lease \
-        with =, !=, < or >.
+        for when one does not. The end of the input may replace the last empty line, and only empty lines may follow. \
+        Each condition has a line of its own, and compares value, version, create, mod or lease with =, !=, < or >.
 
           martletctl txn <<'END'
           version("owner") = "0"
@@ -37,31 +37,54 @@ struct Txn: ClientCommand {
         for line in try lines("success requests (get, put, del):") {
             request.success.append(try await parser.step(line))
         }
-        for line in try lines("failure requests (get, put, del):") {
+        for line in try lines("failure requests (get, put, del):", isLastPart: true) {
             request.failure.append(try await parser.step(line))
         }
-        if !interactive { try Self.requireEndOfInput() }
+        try requireEndOfInput()
         let response: Etcdserverpb_TxnResponse = try await session.call("KV/Txn", request, as: .change)
         try session.printer.show(response, fields: { $0.fields(.responseTxn(response)) }) {
             $0.simple(.responseTxn(response))
         }
     }
 
-    private func lines(_ prompt: String) throws -> [[UInt8]] {
+    /// Reads one part of the input, up to the empty line that closes it.
+    /// - Parameter isLastPart: whether the end of the input may close the part too. On a terminal it never does,
+    ///   because people press Ctrl-D to give up.
+    private func lines(_ prompt: String, isLastPart: Bool = false) throws -> [[UInt8]] {
         if interactive { Terminal.print(prompt) }
+        let mayEnd: Bool = isLastPart && !StandardInput.isTerminal
         var lines: [[UInt8]] = []
-        while let line = StandardInput.line() {
+        while let read = StandardInput.line(mayBeOpen: mayEnd), !StandardInput.hasFailed {
+            let line: [UInt8] = Array(read.trimmingPrefix("\u{FEFF}".utf8))
             if line.allSatisfy(GoString.isSpace) { return lines }
+            if StandardInput.hasEnded { try Self.checkUnterminated(line) }
             lines.append(line)
         }
-        throw CommandFailure(.invalidInput, "EOF: each of the three parts ends with an empty line; nothing was sent")
+        if StandardInput.hasFailed {
+            throw CommandFailure(.invalidInput, "cannot read standard input; nothing was sent")
+        }
+        guard mayEnd else {
+            throw CommandFailure(.invalidInput, "EOF before the empty line that ends a part; nothing was sent")
+        }
+        return lines
+    }
+
+    /// Throws if a last line that has no line feed may be the first half of a write. A broken pipe could turn
+    /// `del --prefix /app/old/` into `del --prefix /app/`.
+    private static func checkUnterminated(_ line: [UInt8]) throws {
+        if StandardInput.isFile || GoString.words(of: line)?.first == Array("get".utf8) { return }
+        throw CommandFailure(
+            .invalidInput,
+            "EOF within the line \(GoString.quote(line)), which may be cut short: end it with a line feed; nothing "
+                + "was sent")
     }
 
     /// Throws if text follows the three parts of a transaction's input: conditions, success requests and failure
     /// requests. Such text means that an extra empty line has moved requests into the wrong part.
-    private static func requireEndOfInput() throws {
+    private func requireEndOfInput() throws {
         // Do not wait for EOF: a program may keep the pipe open while it waits for the result, which etcdctl allows.
-        guard let text = StandardInput.remainingText(unlessSilentFor: .seconds(1)) else { return }
+        let silence: Duration = interactive && StandardInput.isTerminal ? .zero : .seconds(1)
+        guard let text = StandardInput.remainingText(unlessSilentFor: silence) else { return }
         throw CommandFailure(
             .invalidInput,
             "\(GoString.quote(text)) follows the third part: each empty line ends a part, so there is one too many "
@@ -85,6 +108,11 @@ struct Txn: ClientCommand {
         guard let key = GoString.unquote(&rest), take(until: GoString.isSpace) == ")",
             let relation = relations[take(until: GoString.isSpace)], let value = GoString.unquote(&rest)
         else { throw malformed }
+        guard rest.allSatisfy(GoString.isSpace) else {
+            throw CommandFailure(
+                .invalidInput,
+                "text follows the comparison: \(GoString.quote(line)); each condition needs a line of its own")
+        }
         var compare: Etcdserverpb_Compare = .with {
             $0.key = Data(key)
             $0.result = relation

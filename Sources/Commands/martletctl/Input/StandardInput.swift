@@ -6,6 +6,20 @@ internal import MartletPlatformLinux
 
 /// Reads values, lines and passwords from standard input as raw bytes.
 enum StandardInput {
+    static var isTerminal: Bool { isatty(STDIN_FILENO) == 1 }
+
+    /// Whether the input is a regular file. The end of a pipe, in contrast, may mean that its writer has died.
+    static var isFile: Bool {
+        var status: stat = stat()
+        return fstat(STDIN_FILENO, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+    }
+
+    /// Whether a read has met the end of the input.
+    static var hasEnded: Bool { stream.map { feof($0) != 0 } ?? false }
+
+    /// Whether the input is not open for reading, or a read has failed.
+    static var hasFailed: Bool { stream.map { ferror($0) != 0 } ?? true }
+
     static func all() throws -> [UInt8] {
         let failure: CommandFailure = CommandFailure(
             .arguments, "cannot read standard input; give the value as an argument")

@@ -22,6 +22,24 @@ import Testing
         }
     }
 
+    @Test(arguments: RunningMember.kinds) func aPasswordIsReportedAsUpdatedOnlyIfItLogsIn(kind: String) async throws {
+        try await RunningMember.with(kind) { member in
+            func change(_ user: String, as login: String) async throws -> Subprocess.Result {
+                try await member.ctl("user passwd \(user) --interactive=false --user \(login)", input: "new\n")
+            }
+            try await member.ctl("user add certified --no-password").succeeded()
+            try await member.ctl("user add early:word").succeeded()
+            #expect(try await change("early", as: "root:rootword").succeeded() == "Password updated\n")
+            try await member.enableAuthentication()
+            let refused = try await change("certified", as: "root:rootword")
+            #expect(refused.status == 1 && refused.text.isEmpty && refused.errorText.contains("--no-password"))
+            for user in ["ann", "root"] {
+                let result = try await change(user, as: "root:rootword")
+                #expect(try result.succeeded() == "Password updated\n" && result.errorText.isEmpty)
+            }
+        }
+    }
+
     @Test func aGrantThatWouldNotNarrowNamesTheRevocation() async throws {
         try await RunningMember.with { member in
             for line in ["add r", "grant-permission r read a", "grant-permission r readwrite a --prefix"] {

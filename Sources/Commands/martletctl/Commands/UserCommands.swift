@@ -166,7 +166,33 @@ struct UserCommands: ParsableCommand {
                     $0.password = password
                 },
                 as: .change)
+            try await requireLogin(as: name, password, session)
             try session.printer.confirm(response, response.header, "Password updated")
+        }
+
+        /// Throws if the cluster refuses the new password. A member discards the password of a user that was added
+        /// with `--no-password`, and only a login tells such a user from others.
+        private func requireLogin(as name: String, _ password: String, _ session: Session) async throws {
+            let request: Etcdserverpb_AuthenticateRequest = .with {
+                $0.name = name
+                $0.password = password
+            }
+            do {
+                // The session's own token has ended if its user has changed its own password.
+                let _: Etcdserverpb_AuthenticateResponse = try await session.startAnonymousClient().call(
+                    "Auth/Authenticate", request, as: .local)
+            } catch let error as ClientError where error.answer == .noPasswordUser || error.answer == .authFailed {
+                // etcd 3.4 answers a user without a password as it answers a wrong password.
+                throw CommandFailure(
+                    .failed,
+                    "\(SafeText.word(name.utf8)) cannot log in with the new password: \(error)\nA user that was added "
+                        + "with --no-password never gets one. Add another user with its roles, or delete it and add "
+                        + "it again.")
+            } catch let error as ClientError where error.answer == .authNotEnabled {
+                // Nobody can log in while authentication is off, so the password cannot be tried.
+            } catch {
+                Terminal.note("warning: the new password could not be tried: \(error)")
+            }
         }
     }
 

@@ -23,6 +23,20 @@ extension EtcdClient {
         return KeySpan.withoutOverlaps(spans)
     }
 
+    /// Returns whether the endpoint is known to change the keys of requests, as a proxy with a namespace does. Roles
+    /// name the keys of the members, so `spans` would then select other keys than the user's. The evidence is that the
+    /// endpoint permits a read of the first key after them.
+    /// - Parameter spans: the result of ``readableSpans(as:)``.
+    package func renamesKeys(ofReadable spans: [KeySpan]) async throws -> Bool {
+        guard let outside = spans.last?.end else { return false }
+        do {
+            _ = try await range((Data(outside), Data())) { $0.countOnly = true }
+            return true
+        } catch let error as ClientError where error.code == .permissionDenied {
+            return false
+        }
+    }
+
     private static func user(of settings: EtcdClient.Configuration) throws -> String? {
         switch settings.credentials {
         case .password(let user, _): user

@@ -88,6 +88,26 @@ import Testing
         }
     }
 
+    /// The role names `/ann/`, which the proxy turns into `/ann/ann/`. The user may read that too, and it is empty.
+    @Test func duBehindANamespaceAsksForAPrefix() async throws {
+        try await RunningMember.with { member in
+            try await member.client.put("/ann/settings", "1")
+            try await member.enableAuthentication()
+            try await withDirectory { directory in
+                let address: String = "127.0.0.1:\(LoopbackPorts.next())"
+                let flags: [String] = ["--endpoints", member.server.endpoint, "--listen-addr", address]
+                let proxy = try ChildProcess(
+                    member.server.program.path, ["grpc-proxy", "start", "--namespace=/ann"] + flags,
+                    outputPath: directory + "/log", errorPath: directory + "/log")
+                defer { proxy.signal(.kill) }
+                let ctl = EtcdCtl(path: tool("martletctl"), endpoint: address)
+                #expect(try await ctl.run(["--user=ann:annword", "du", "/"]).succeeded().contains("/settings"))
+                let all = try await ctl.run(["--user=ann:annword", "du"])
+                #expect(all.status == 1 && all.errorText.contains("name a prefix"), "\(all.text)\(all.errorText)")
+            }
+        }
+    }
+
     @Test func doctorSaysThatEtcdEnforcesNothing() async throws {
         try await RunningMember.with("etcd 3.5") { member in
             try await define("ci", at: member.client)

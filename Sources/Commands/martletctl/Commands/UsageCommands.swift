@@ -76,6 +76,12 @@ struct Du: ClientCommand {
                 throw CommandFailure(.failed, "\(refusal): name a prefix that the user may read")
             }
             if spans.isEmpty { throw refusal }
+            if try await session.client.renamesKeys(ofReadable: spans) {
+                throw CommandFailure(
+                    .failed,
+                    "\(refusal): name a prefix that the user may read. Its roles do not show which, because the "
+                        + "endpoint renames keys, as a proxy with --namespace does")
+            }
             usage = try await self.usage(of: spans, query, session)
             total = "(all that you may read)"
         }

@@ -9,8 +9,9 @@ extension Examination {
         let pages: [MetricSamples] = subjects.compactMap(\.metrics).filter { $0.tenantCount != nil }
         let newest: MetricSamples? = pages.max { $0[revision] ?? 0 < $1[revision] ?? 0 }
         let hasTenants: Bool = newest.map { $0.tenantCount != 0 } ?? holdsTenantDefinitions
-        return (hasTenants ? unenforcedTenants : []) + (newest.map(ignoredDefinitions) ?? [])
-            + (newest.map(tenantsNearTheirLimit) ?? []) + tenantsWithoutRetention + tenantsWithoutReserve
+        var found: [Finding] = hasTenants ? unenforcedTenants : []
+        if let newest { found += ignoredDefinitions(newest) + tenantsNearTheirLimit(newest) + limitsAboveQuota(newest) }
+        return found + tenantsWithoutRetention + tenantsWithoutReserve
     }
 
     /// Whether some member knows tenants, and so enforces their limits.
@@ -52,6 +53,21 @@ extension Examination {
         }
     }
 
+    /// The finding about limits that promise more space than the smallest quota holds. It is only a note, because an
+    /// operator may count on tenants that stay below their limits.
+    private func limitsAboveQuota(_ metrics: MetricSamples) -> [Finding] {
+        let promised: Double = metrics.all("martlet_tenant_max_bytes").reduce(0, +)
+        guard let quota = subjects.map(\.quota).filter({ $0 >= 1 }).min(), promised > quota else { return [] }
+        return [
+            Finding(
+                severity: .note, check: "tenant-quota", subject: "",
+                text: "the tenants' limits add up to \(ByteCount.text(Int64(min(promised, 1e18)))), which exceeds the "
+                    + "quota of \(ByteCount.text(Int64(min(quota, 1e18)))), so a tenant can be refused below its limit",
+                remedy: "Raise --quota-backend-bytes, which must also hold the history, or lower limits with "
+                    + "`martletctl tenant update NAME --max-bytes=SIZE`.")
+        ]
+    }
+
     /// The finding about members that do not compact by themselves. It is only a note, because root may compact from a
     /// job of its own, and the check `compaction` warns if nobody does.
     private var tenantsWithoutRetention: [Finding] {
@@ -81,4 +97,10 @@ extension MetricSamples {
     /// The number of tenants that the member knows, or nil if its program has no tenants.
     fileprivate var tenantCount: Double? { self["martlet_tenants"] }
     fileprivate var hasTenants: Bool { tenantCount ?? 0 > 0 }
+
+    /// The names of the tenants that the member slows, ascending. It does so while its store is nearly full, if a
+    /// tenant's history takes over an eighth of the quota.
+    var tenantsWithLargeHistory: [String] {
+        values(by: "tenant", of: "martlet_tenant_slowed").filter { $0.value == 1 }.keys.sorted()
+    }
 }

@@ -214,27 +214,36 @@ extension Examination {
         // Martlet's quota limits the bytes in use, whereas etcd's limits the size of the file.
         let isMartlet: Bool = subject.metrics?["martlet_server_quarantined"] != nil
         let used: Double = Double(isMartlet ? status.dbSizeInUse : status.dbSize)
-        let quota: Double = subject.metrics?["etcd_server_quota_backend_bytes"] ?? Double(status.dbSizeQuota)
+        let quota: Double = subject.quota
         let hasAlarm: Bool = status.errors.contains { $0.contains("NOSPACE") }
         guard hasAlarm || (quota >= 1 && used >= quota * Self.nearQuota) else { return [] }
         let share: String = quota >= 1 ? "uses \(Int(min(used / quota, 1e6) * 100)) % of its quota" : ""
         if !hasAlarm, let metrics = subject.metrics, metrics["martlet_quota_reserve_bytes"] ?? 0 > 0 {
             let filling: String = metrics.label("prefix", of: "martlet_quota_filling_prefix_bytes") ?? ""
+            var text: String = share + (used >= quota ? ", and refuses writers that grow" : "")
+            var remedy: String =
+                "`martletctl du` shows the largest prefixes, without their history. If a runaway writes there, stop it "
+                + "and delete its keys, under Kubernetes with kubectl. Otherwise raise --quota-backend-bytes."
+            if !filling.isEmpty { text += "; it is filled by \(filling)" }
+            if case let tenants = metrics.tenantsWithLargeHistory, !tenants.isEmpty {
+                for tenant in tenants { text += "; over an eighth of it is history of the tenant \(tenant)" }
+                remedy =
+                    "`martletctl du` does not count history. Limit the writer with `martletctl tenant update NAME "
+                    + "--write-rate=SIZE`. Then compact, shorten --auto-compaction-retention, or raise "
+                    + "--quota-backend-bytes."
+            }
             return [
                 Finding(
-                    severity: used >= quota ? .error : .warning, check: "quota", subject: subject.name,
-                    text: share + (used >= quota ? ", and refuses writers that grow" : "")
-                        + (filling.isEmpty ? "" : "; it is filled by \(filling)"),
-                    remedy: "`martletctl du` shows the largest prefixes. If a runaway writes there, stop it and delete "
-                        + "its keys, under Kubernetes with kubectl. Otherwise raise --quota-backend-bytes."
-                )
+                    severity: used >= quota ? .error : .warning, check: "quota", subject: subject.name, text: text,
+                    remedy: remedy)
             ]
         }
         return [
             Finding(
                 severity: hasAlarm ? .error : .warning, check: "quota", subject: subject.name,
                 text: hasAlarm ? "refuses puts: the NOSPACE alarm is raised" : share,
-                remedy: "`martletctl du` shows the largest prefixes. Delete keys, then run `compaction REVISION`"
+                remedy: "`martletctl du` shows the largest prefixes, without their history. Delete keys, then run "
+                    + "`compaction REVISION`"
                     + "\(isMartlet ? "" : ", `defrag` and `alarm disarm`"); or raise --quota-backend-bytes."
                     + (isMartlet && hasAlarm ? " An alarm from before a restore needs `alarm disarm`." : ""))
         ]

@@ -27,6 +27,9 @@ package struct Examination: Sendable {
 
         package init(name: String) { self.name = name }
 
+        /// The member's quota in bytes. It is less than 1 if the member has none, or does not tell it.
+        var quota: Double { metrics?["etcd_server_quota_backend_bytes"] ?? Double(status?.dbSizeQuota ?? 0) }
+
         /// Whether the member knows a leader, or nil if it gives neither a status nor metrics.
         var knowsLeader: Bool? { status.map { $0.leader != 0 } ?? metrics?["etcd_server_has_leader"].map { $0 == 1 } }
     }

@@ -16,7 +16,7 @@ import Testing
     private func sound(but changes: [String: Double]) -> [String: Double] { Self.sound.merging(changes) { $1 } }
 
     /// The findings for members m0, m1, … with these metrics.
-    private func findings(_ pages: [[String: Double]], definitions: Bool = true) -> [Finding] {
+    private func findings(_ pages: [[String: Double]], definitions: Bool = true, used: Int64 = 0) -> [Finding] {
         var examination = Examination()
         examination.holdsTenantDefinitions = definitions
         examination.subjects = pages.enumerated().map { number, page in
@@ -24,6 +24,7 @@ import Testing
             subject.status = .with {
                 $0.leader = 1
                 $0.version = "3.7.1"
+                $0.dbSizeInUse = used
             }
             subject.metrics = MetricSamples(page.map { "\($0) \($1)\n" }.joined())
             return subject
@@ -44,6 +45,25 @@ import Testing
         #expect(checks(sound(but: [#"martlet_tenant_bytes{tenant="unlimited"}"#: 1e9])).isEmpty)
         let lagging = sound(but: [size: 1000, "etcd_debugging_mvcc_current_revision": 5])
         #expect(checks(lagging, sound(but: ["etcd_debugging_mvcc_current_revision": 6]), lagging).isEmpty)
+    }
+
+    @Test func limitsAboveTheSmallestQuotaAreNoted() {
+        func page(quota: Double) -> [String: Double] {
+            sound(but: ["etcd_server_quota_backend_bytes": quota, #"martlet_tenant_max_bytes{tenant="shop"}"#: 2000])
+        }
+        #expect(checks(page(quota: 3000)).isEmpty && checks(page(quota: 0)).isEmpty)
+        #expect(checks(page(quota: 3000), page(quota: 2999), page(quota: 0)) == ["note tenant-quota "])
+        #expect(findings([page(quota: 2500)]).first?.text.contains("3.0 kB, which exceeds the quota of 2.5 kB") == true)
+    }
+
+    @Test func theTenantWhoseHistoryFillsTheStoreIsNamed() throws {
+        let page: [String: Double] = sound(but: [
+            "martlet_server_quarantined": 0, "etcd_server_quota_backend_bytes": 10_000,
+            #"martlet_tenant_slowed{tenant="ci"}"#: 1, #"martlet_tenant_slowed{tenant="shop"}"#: 0,
+        ])
+        let finding: Finding = try #require(findings([page], used: 8500).first)
+        #expect(finding.text == "uses 85 % of its quota; over an eighth of it is history of the tenant ci")
+        #expect(finding.remedy.contains("--write-rate") && !finding.remedy.contains("delete"))
     }
 
     @Test func anIgnoredDefinitionIsReportedOnce() {

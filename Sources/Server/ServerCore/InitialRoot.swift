@@ -18,10 +18,6 @@ internal import SwiftProtobuf
 /// directory, even when the flag is not set.
 struct InitialRoot {
     private static let flag: String = "--initial-root-password-file"
-    /// The longest password in bytes. bcrypt ignores any further bytes.
-    private static let longestPassword: Int = 72
-    /// The maximum size of the password's file in bytes, including white space.
-    private static let largestFile: Int = 4096
 
     private let path: String
     private let cost: Int
@@ -52,30 +48,9 @@ struct InitialRoot {
 
     private static func joinMarker(of settings: MemberConfiguration) -> String { settings.memberDirectory + "/joined" }
 
-    /// Reads the file's only line. White space around it is no part of the password, as with `martletctl user add`.
-    private func readPassword() throws(ValueError) -> String {
-        let bytes: [UInt8]
-        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: Self.largestFile + 1) } catch {
-            throw ValueError("\(Self.flag): open \(path): \(error.reason.text)")
-        }
-        let content: ArraySlice<UInt8> = bytes.trimmingPrefix("\u{FEFF}".utf8)
-        guard bytes.count <= Self.largestFile,
-            let password = String(validating: content, as: UTF8.self)?.trimmingWhitespace,
-            (1...Self.longestPassword).contains(password.utf8.count),
-            !password.utf8.contains(where: "\n\r\0".utf8.contains)
-        else {
-            throw ValueError(
-                "\(Self.flag): \(path) must hold one line of text of 1 to \(Self.longestPassword) bytes, in UTF-8")
-        }
-        return password
-    }
-
     private func hashPassword() throws(ValueError) -> String {
         let salt: [UInt8] = (0..<16).map { _ in .random(in: .min ... .max) }
-        guard let hash = LinuxPasswords().bcrypt(Array(try readPassword().utf8), salt: salt, cost: cost) else {
-            throw ValueError("the system's libcrypt cannot hash a password with bcrypt at cost \(cost)")
-        }
-        return Data(hash).base64EncodedString()
+        return Data(try PasswordFile(path, flag: Self.flag).hash(salt: salt, cost: cost)).base64EncodedString()
     }
 
     /// Sets up root and enables authentication. Waits without a timeout for a quorum, and for the file to hold a
@@ -130,7 +105,9 @@ struct InitialRoot {
         hashedPassword = hash
         // In a 3.4 cluster, send the password in clear text too. etcd 3.4 ignores the hash, and would give root an
         // empty password.
-        let clear: String = known.clusterVersion.hasPrefix("3.4.") ? try readPassword() : ""
+        let clear: String =
+            known.clusterVersion.hasPrefix("3.4.")
+            ? String(decoding: try PasswordFile(path, flag: Self.flag).password, as: UTF8.self) : ""
         guard hasRoot else {
             let addition = Etcdserverpb_AuthUserAddRequest.with {
                 $0.name = "root"

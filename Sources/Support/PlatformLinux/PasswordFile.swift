@@ -5,29 +5,30 @@ internal import Platform
 package struct PasswordFile {
     /// The longest password in bytes. bcrypt ignores any further bytes.
     private static let longestPassword: Int = 72
+    /// The maximum size of the file in bytes, including white space.
+    private static let largestFile: Int = 4096
 
-    /// The file's only line, without a byte order mark and the line ending.
+    /// The file's only line, without a byte order mark. White space around it is no part of the password, as with
+    /// `martletctl user add`.
     package let password: [UInt8]
 
     /// Reads the file, which may be a pipe.
     /// - Parameter flag: the flag that names the file, for error messages.
     package init(_ path: String, flag: String) throws(ValueError) {
-        var bytes: [UInt8]
-        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: 4 * Self.longestPassword) } catch {
+        let bytes: [UInt8]
+        do throws(DiskError) { bytes = try LinuxDisk().contents(of: path, limit: Self.largestFile + 1) } catch {
             throw ValueError("\(flag): open \(path): \(error.reason.text)")
         }
-        if bytes.starts(with: "\u{FEFF}".utf8) { bytes.removeFirst(3) }
-        while bytes.last.map("\n\r".utf8.contains) == true { bytes.removeLast() }
-        // Refuse stray white space and further lines, which would make logins fail for no visible reason.
-        guard (1...Self.longestPassword).contains(bytes.count), !bytes.contains(where: "\n\r".utf8.contains),
-            let text = String(validating: bytes, as: UTF8.self), text.trimmingWhitespace == text
+        let content: ArraySlice<UInt8> = bytes.trimmingPrefix("\u{FEFF}".utf8)
+        guard bytes.count <= Self.largestFile,
+            let line = String(validating: content, as: UTF8.self)?.trimmingWhitespace,
+            (1...Self.longestPassword).contains(line.utf8.count),
+            !line.utf8.contains(where: "\n\r\0".utf8.contains)
         else {
             throw ValueError(
-                "\(flag): \(path) must hold one line of text of 1 to \(Self.longestPassword) bytes, "
-                    + "without white space at its ends, in UTF-8")
+                "\(flag): \(path) must hold one line of text of 1 to \(Self.longestPassword) bytes, in UTF-8")
         }
-        guard !bytes.contains(0) else { throw ValueError("\(flag): \(path) holds a zero byte") }
-        password = bytes
+        password = Array(line.utf8)
     }
 
     /// Returns the password's bcrypt hash, as text.

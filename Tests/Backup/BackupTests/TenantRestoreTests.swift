@@ -267,7 +267,7 @@ import Testing
             try await expectRefusal(["--tenant=rival-broken", password], "its definition is ignored: the field prefix")
             try await expectRefusal(["--tenant=shop", password + ".missing"], "no such file")
             let tooLong = String(repeating: "p", count: 73)
-            for content in ["", "\n", "new \n", "new\nnew\n", tooLong] {
+            for content in ["", "\n", " \n", "new\nnew\n", tooLong] {
                 try Data(content.utf8).write(to: URL(fileURLWithPath: cluster.passwordFile))
                 try await expectRefusal(cluster.flags, "must hold one line of text")
             }

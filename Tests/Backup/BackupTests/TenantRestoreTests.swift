@@ -112,7 +112,7 @@ import Testing
                 try result.succeeded().contains("4 keys under /shop/, 2 leases, and the users root shop till viewer"))
             for warning in [
                 #"user "rival" is left out"#, #"user "rival-auditor" is left out"#, #"user "shop" loses the roles"#,
-                #"role "shop" loses its permissions outside"#,
+                #"role "shop" loses its permissions outside"#, "Start the members with --auto-compaction-retention",
             ] { #expect(result.errorText.contains(warning)) }
 
             let server = try await TestServer.start(program, options)

@@ -1,5 +1,6 @@
 public import Base
 internal import MartletAdmission
+internal import MartletBackend
 internal import MartletLeasing
 internal import MartletMVCC
 public import MartletMembership
@@ -232,9 +233,7 @@ public struct MemberConfiguration: Sendable {
     public var memberDirectory: String { "\(dataDirectory)/member" }
     /// The path of an empty file that records that the member has seen authentication enabled.
     package var authenticationMarkerPath: String { "\(memberDirectory)/authentication-seen" }
-    /// The path of an empty file that records that damage was found in the backend file. The marker is removed only
-    /// when the backend file is replaced.
-    package var damageMarkerPath: String { "\(memberDirectory)/database-damaged" }
+    package var damageMarkerPath: String { "\(dataDirectory)/\(DirectoryMarker.damage)" }
     public var snapshotDirectory: String { "\(memberDirectory)/snap" }
     public var backendPath: String { "\(snapshotDirectory)/db" }
     public var effectiveWALDirectory: String {
@@ -252,17 +251,6 @@ public struct JoinedCluster: Sendable, Equatable {
     public init(id: ClusterID, members: [ClusterMember]) {
         self.id = id
         self.members = members
-    }
-}
-
-/// One `name=URL` pair of `--initial-cluster`.
-public struct InitialMember: Sendable, Equatable {
-    public var name: String
-    public var peerURL: String
-
-    public init(name: String, peerURL: String) {
-        self.name = name
-        self.peerURL = peerURL
     }
 }
 
@@ -314,16 +302,4 @@ public enum MemberLimits {
     package static let pinRevocationTimeout: Duration = .seconds(2)
     /// The maximum number of ranges that other threads read at once. The member reads any further ranges itself.
     package static let rangePlans: Int = 64
-}
-
-/// The versions that this server implements.
-public enum ServerVersion {
-    /// The version of etcd whose API this server implements.
-    public static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
-    /// The first release whose backend holds the whole membership, and which has no v2 API.
-    package static let withoutV2Requests = SemanticVersion(major: 3, minor: 6)
-    /// The advice that tells an operator how to make the data of a newer etcd readable.
-    package static let downgradeAdvice: String = "run `etcdctl downgrade enable \(etcd.major).\(etcd.minor)`"
-    /// The cluster version that applies until all initial members have reported their versions.
-    package static let undecided = SemanticVersion(major: 3, minor: 0)
 }

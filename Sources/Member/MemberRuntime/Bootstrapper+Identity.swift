@@ -1,5 +1,6 @@
 internal import Base
 package import MartletMemberCore
+internal import MartletMembership
 package import Platform
 
 // Reads the files that tell this member's cluster from another one with the same IDs.

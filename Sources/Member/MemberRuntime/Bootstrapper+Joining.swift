@@ -16,13 +16,13 @@ extension Bootstrapper {
                     + "it must be the same on every member")
         }
         try configuration.validateInitialCluster(joins: true)
-        let configured = configuration.initialMembers()
+        let configured = configuration.initialMembers.members
         guard configured.count == joining.members.count else {
             throw MemberError(
                 .configuration, "error validating peerURLs \(describe(joining)): member count is unequal")
         }
         for member in joining.members
-        where !configured.contains(where: { configuration.isSame($0.peerURLs, member.peerURLs) }) {
+        where !configured.contains(where: { configuration.initialMembers.isSame($0.peerURLs, member.peerURLs) }) {
             throw MemberError(
                 .configuration,
                 "error validating peerURLs \(describe(joining)): unmatched member while checking PeerURLs "
@@ -30,8 +30,8 @@ extension Bootstrapper {
         }
         // This member's URLs are looked up by its name in `--initial-cluster`. Its advertised URLs count only once it
         // has published them.
-        let own = try configuration.localURLs()
-        guard let local = joining.members.first(where: { configuration.isSame($0.peerURLs, own) }) else {
+        let own = configuration.initialMembers.localURLs
+        guard let local = joining.members.first(where: { configuration.initialMembers.isSame($0.peerURLs, own) }) else {
             throw MemberError(
                 .configuration, "couldn't find local peer URLs \(list(own)) in the cluster \(describe(joining))")
         }

@@ -89,7 +89,7 @@ extension Bootstrapper {
     /// Bootstraps raft again for a member that stopped after it had created its WAL but before it had written its first
     /// entry.
     private mutating func repeatBootstrap(_ log: WALMetadata) throws(MemberError) -> RawNode<MemoryStorage> {
-        let members = configuration.initialMembers()
+        let members = configuration.initialMembers.members
         if members.contains(where: { $0.id == log.memberID }),
             ClusterID(initialMembers: members.map(\.id)) == log.clusterID
         {
@@ -192,13 +192,5 @@ extension Bootstrapper {
                 "cannot restart raft with the members in \(configuration.backendPath) and the log in \(walDirectory): "
                     + "\(error)")
         }
-    }
-}
-
-extension RaftCluster {
-    /// The members as raft's configuration.
-    var confState: ConfState {
-        ConfState(
-            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id))
     }
 }

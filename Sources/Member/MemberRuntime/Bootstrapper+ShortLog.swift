@@ -1,4 +1,5 @@
 internal import Base
+internal import MartletApply
 internal import MartletBackend
 internal import MartletMemberCore
 internal import MartletMembership

@@ -117,7 +117,7 @@ package struct Bootstrapper {
     private func refuseUnfinishedRestore() throws(MemberError) {
         var directory: String = configuration.dataDirectory
         while directory.hasSuffix("/") { directory.removeLast() }
-        for path in [directory, directory + "/"].map({ $0 + MemberConfiguration.unfinishedRestore })
+        for path in [directory, directory + "/"].map({ $0 + DirectoryMarker.unfinishedRestore })
         where (try? disk.exists(path)) == true {
             throw MemberError(.dataDirectory, "a restore has not finished: run it again, or remove \(path)")
         }
@@ -213,7 +213,7 @@ package struct Bootstrapper {
     func initialCluster() throws(MemberError) -> RaftCluster {
         if let joining = configuration.joining { return try joinedCluster(joining) }
         try configuration.validateInitialCluster(joins: false)
-        let members = configuration.initialMembers()
+        let members = configuration.initialMembers.members
         guard let local = members.first(where: { $0.name == configuration.name }) else {
             preconditionFailure("validated, and \(configuration.name) is not in the initial cluster")
         }
@@ -226,7 +226,7 @@ package struct Bootstrapper {
     /// that joins.
     func bootstrap(_ cluster: RaftCluster) throws(MemberError) -> RawNode<MemoryStorage> {
         if configuration.joining != nil { return try blankNode(cluster) }
-        let peers = configuration.initialMembers().sorted { $0.id < $1.id }.map {
+        let peers = configuration.initialMembers.members.sorted { $0.id < $1.id }.map {
             FoundingPeer(id: $0.id, context: Array($0.json.text.utf8))
         }
         do {

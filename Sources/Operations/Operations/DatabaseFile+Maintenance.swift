@@ -2,7 +2,6 @@ internal import Base
 internal import MartletBackend
 internal import MartletBolt
 internal import MartletEtcdProto
-internal import MartletMemberCore
 package import MartletMembership
 internal import MartletPlatformLinux
 internal import Platform
@@ -34,9 +33,7 @@ extension DatabaseFile {
         // The defragmentation has verified every page, so the marker that flags this member's database as damaged can
         // be removed.
         guard path.hasSuffix("/member/snap/db") else { return }
-        var member: MemberConfiguration = MemberConfiguration()
-        member.dataDirectory = String(path.dropLast("/member/snap/db".count))
-        try? disk.remove(member.damageMarkerPath)
+        try? disk.remove(path.dropLast("member/snap/db".count) + DirectoryMarker.damage)
     }
 
     /// Sets the database's storage version. Nothing else in the file differs between 3.5 and 3.7.

@@ -1,8 +1,7 @@
 internal import Base
 internal import MartletBackend
 internal import MartletBolt
-internal import MartletMemberCore
-internal import MartletMemberRuntime
+internal import MartletMVCC
 package import MartletMembership
 internal import MartletPlatformLinux
 internal import MartletSnapshotStore
@@ -138,27 +137,25 @@ package struct Restore {
     /// Returns the membership and the IDs of the new cluster.
     /// - Parameter origin: text that is appended to the cluster token, and so changes the IDs.
     package func newCluster(origin: String = "") throws -> RaftCluster {
-        var settings: MemberConfiguration = MemberConfiguration()
-        settings.name = name
-        settings.initialClusterToken = clusterToken + origin
         let advertised: [ServerURL] = try ServerURL.list(peerURLs)
         let listed: [InitialCluster.Pair] = try InitialCluster.parse(initialCluster)
-        settings.peerURLs = advertised.map(\.description)
-        settings.initialCluster = listed.map { InitialMember(name: $0.name, peerURL: $0.url.description) }
-        if !settings.advertisesAsListed {
+        var initial: InitialMembers = InitialMembers(
+            listed.map { InitialMember(name: $0.name, peerURL: $0.url.description) }, token: clusterToken + origin,
+            name: name, peerURLs: advertised.map(\.description))
+        if !initial.advertisesAsListed {
             // Host names are resolved, because a peer URL may have a name in one flag and that name's IP address in the
             // other flag (`--initial-cluster`, `--initial-advertise-peer-urls`).
             for url in advertised + listed.filter({ $0.name == name }).map(\.url)
             where !url.isUnixSocket && url.host != "localhost" && !IPAddress.isValid(url.host) {
                 guard let address = try? NameService.address(of: url.host) else { continue }
                 let host: String = address.contains(":") ? "[\(address)]" : address
-                settings.resolvedURLs[url.description] = "\(url.scheme)://\(host):\(url.port)"
+                initial.resolvedURLs[url.description] = "\(url.scheme)://\(host):\(url.port)"
             }
         }
-        try settings.validateInitialCluster(joins: false)
-        let members: [ClusterMember] = settings.initialMembers().sorted { $0.id < $1.id }
+        try initial.validate(joins: false)
+        let members: [ClusterMember] = initial.members.sorted { $0.id < $1.id }
         return RaftCluster(
-            id: ClusterID(initialMembers: members.map(\.id)), localID: try settings.initialMemberID(), members: members)
+            id: ClusterID(initialMembers: members.map(\.id)), localID: try initial.localID(), members: members)
     }
 
     private func check(_ snapshot: SnapshotReader) throws {

@@ -1,4 +1,4 @@
-internal import MartletMemberRuntime
+internal import MartletMVCC
 internal import MartletPlatformLinux
 internal import Platform
 

@@ -1,5 +1,4 @@
-internal import MartletMemberCore
-internal import MartletMemberRuntime
+internal import MartletBackend
 package import MartletPlatformLinux
 package import Platform
 
@@ -9,7 +8,7 @@ package import Platform
 /// A target directory that already exists may be a mount point, so the temporary directory is then created inside it.
 /// If a process is killed, the next one removes its leftovers.
 struct StagedDirectory {
-    private static let mark: String = MemberConfiguration.unfinishedRestore
+    private static let mark: String = DirectoryMarker.unfinishedRestore
 
     /// The temporary directory that the caller writes to.
     let path: String

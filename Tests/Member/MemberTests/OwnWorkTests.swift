@@ -5,6 +5,7 @@ import MartletEtcdProto
 import MartletMVCC
 import MartletMemberCore
 import MartletMemberRuntime
+import MartletMembership
 import MartletPlatformLinux
 import MartletWatch
 import Platform

@@ -6,6 +6,7 @@ import MartletEtcdProto
 import MartletMVCC
 import MartletMemberCore
 import MartletMemberRuntime
+import MartletMembership
 import MartletPlatformLinux
 import Platform
 import PlatformSim

@@ -3,8 +3,6 @@ internal import MartletApply
 internal import MartletBackend
 internal import MartletBolt
 internal import MartletMVCC
-internal import MartletMemberCore
-internal import MartletMemberRuntime
 internal import MartletMembership
 internal import MartletPlatformLinux
 internal import Platform
@@ -76,7 +74,7 @@ package struct Recovery {
 
         // Between moving the old `member` directory away and moving the new one in, there is none. A directory with
         // this special name keeps a server from bootstrapping an empty member meanwhile.
-        let mark: String = "\(survivor.directory)/\(MemberConfiguration.unfinishedRestore)"
+        let mark: String = "\(survivor.directory)/\(DirectoryMarker.unfinishedRestore)"
         try move(restore.dataDirectory, to: mark)
         let suffix: String =
             Self.copyMark + RFC3339.text(milliseconds: LinuxClock().unixMilliseconds()).filter { !"-:.".contains($0) }

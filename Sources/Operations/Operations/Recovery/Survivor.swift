@@ -1,8 +1,6 @@
 internal import Base
 internal import MartletApply
 internal import MartletBackend
-internal import MartletMemberCore
-internal import MartletMemberRuntime
 internal import MartletMembership
 internal import MartletPlatformLinux
 internal import MartletWAL
@@ -46,7 +44,7 @@ package final class Survivor {
 
     package init(_ directory: String, walDirectory: String?, lockTimeout: Duration) throws {
         let disk: LinuxDisk = LinuxDisk()
-        let mark: String = "\(directory)/\(MemberConfiguration.unfinishedRestore)"
+        let mark: String = "\(directory)/\(DirectoryMarker.unfinishedRestore)"
         guard try !disk.exists(mark) else {
             throw OperationError(
                 "a restore or a recovery has not finished in \(directory): move each directory whose name ends in "

@@ -83,7 +83,7 @@ struct ClusterEntry {
     // MARK: Bootstrapping
 
     private func bootstrap(_ settings: inout MemberConfiguration) async throws {
-        if !settings.advertisesAsListed {
+        if !settings.initialMembers.advertisesAsListed {
             let listed = settings.initialCluster.filter { $0.name == settings.name }.map(\.peerURL)
             settings.resolvedURLs = try await lookups.resolve(
                 (listed + settings.peerURLs).compactMap { try? ServerURL($0) })

@@ -1,8 +1,7 @@
 internal import Base
-package import MartletApply
 package import MartletBackend
 internal import MartletMVCC
-internal import MartletMembership
+package import MartletMembership
 package import RaftCore
 
 extension Applier {
@@ -48,7 +47,15 @@ private struct DamagedPageError: Error, CustomStringConvertible {
 
 extension BufferedBackend {
     /// Writes all buffered changes to `file` on the calling thread.
-    func commit(to file: BackendFile) throws(BackendError) {
+    package func commit(to file: BackendFile) throws(BackendError) {
         if let batch = freeze() { committed(try batch.write(to: file)) }
+    }
+}
+
+extension RaftCluster {
+    /// The members as raft's configuration.
+    package var confState: ConfState {
+        ConfState(
+            voters: members.filter { !$0.isLearner }.map(\.id), learners: members.filter(\.isLearner).map(\.id))
     }
 }

@@ -1,9 +1,7 @@
 internal import Base
 internal import Crypto
-internal import FoundationEssentials
 package import Platform
 internal import SwiftASN1
-internal import X509
 
 /// A certificate that a member creates for itself, to encrypt its traffic without a certificate authority:
 /// `--auto-tls`, `--peer-auto-tls`.
@@ -54,34 +52,113 @@ package enum SelfSignedCertificate {
         // A serial number must be positive and not empty.
         serial[0] = serial[0] & 0x7F | 0x40
         let end = now + Int64(years) * 365 * 86_400
-        let name = try X509.DistinguishedName { X509.OrganizationName("martlet") }
-        let certificate = try X509.Certificate(
-            version: .v3, serialNumber: X509.Certificate.SerialNumber(bytes: serial),
-            publicKey: X509.Certificate.PublicKey(key.publicKey),
-            notValidBefore: Date(timeIntervalSince1970: Double(now)),
-            notValidAfter: Date(timeIntervalSince1970: Double(end)), issuer: name, subject: name,
-            signatureAlgorithm: .ecdsaWithSHA256, extensions: extensions(for: hosts),
-            issuerPrivateKey: X509.Certificate.PrivateKey(key))
-        return (try certificate.serializeAsPEM().pemString + "\n", key.pemRepresentation + "\n")
+        var body = DER.Serializer()
+        try body.appendConstructedNode(identifier: .sequence) { body in
+            try body.appendConstructedNode(identifier: tag(0)) { try $0.serialize(2) }
+            try body.serialize(serial[...])
+            try appendAlgorithm(to: &body)
+            try appendName(to: &body)
+            try body.appendConstructedNode(identifier: .sequence) {
+                try appendTime(now, to: &$0)
+                try appendTime(end, to: &$0)
+            }
+            try appendName(to: &body)
+            body.serialize(try DER.parse(Array(key.publicKey.derRepresentation)))
+            try body.appendConstructedNode(identifier: tag(3)) { explicit in
+                try explicit.appendConstructedNode(identifier: .sequence) { try appendExtensions(hosts, to: &$0) }
+            }
+        }
+        let signature = try key.signature(for: body.serializedBytes)
+        var certificate = DER.Serializer()
+        try certificate.appendConstructedNode(identifier: .sequence) {
+            $0.serialize(try DER.parse(body.serializedBytes))
+            try appendAlgorithm(to: &$0)
+            try $0.serialize(ASN1BitString(bytes: Array(signature.derRepresentation)[...]))
+        }
+        let document = PEMDocument(type: "CERTIFICATE", derBytes: certificate.serializedBytes)
+        return (document.pemString + "\n", key.pemRepresentation + "\n")
     }
 
-    private static func extensions(for hosts: [String]) throws -> X509.Certificate.Extensions {
-        // A certificate can hold only ASCII names, but the path of a Unix socket may have any character.
-        let names: [X509.GeneralName] = hosts.filter { $0.allSatisfy(\.isASCII) }.map { host in
-            guard let address = packed(host) else { return .dnsName(host) }
-            return .ipAddress(ASN1OctetString(contentBytes: address[...]))
+    /// Appends the identifier of the signature algorithm, ECDSA with SHA-256.
+    private static func appendAlgorithm(to output: inout DER.Serializer) throws {
+        try output.appendConstructedNode(identifier: .sequence) {
+            try $0.serialize("1.2.840.10045.4.3.2" as ASN1ObjectIdentifier)
         }
+    }
+
+    /// Appends the name `O=martlet`, which is both the issuer and the subject.
+    private static func appendName(to output: inout DER.Serializer) throws {
+        try output.appendConstructedNode(identifier: .sequence) { name in
+            try name.appendConstructedNode(identifier: .set) { part in
+                try part.appendConstructedNode(identifier: .sequence) {
+                    try $0.serialize("2.5.4.10" as ASN1ObjectIdentifier)
+                    try $0.serialize(ASN1UTF8String("martlet"))
+                }
+            }
+        }
+    }
+
+    private static func appendExtensions(_ hosts: [String], to output: inout DER.Serializer) throws {
         // Leave out the key usage extension: unless it allowed signing certificates, the self-signature would not be
         // trusted. The extended key usage allows both servers and clients, because members are clients of each other.
-        let usages: [X509.ExtendedKeyUsage.Usage] = [.serverAuth, .clientAuth]
-        var extensions = try X509.Certificate.Extensions([
-            X509.Certificate.Extension(X509.ExtendedKeyUsage(usages), critical: false),
-            X509.Certificate.Extension(X509.BasicConstraints.notCertificateAuthority, critical: true),
-        ])
-        if !names.isEmpty {
-            try extensions.append(X509.Certificate.Extension(X509.SubjectAlternativeNames(names), critical: false))
+        try append("2.5.29.37", to: &output) { value in
+            try value.appendConstructedNode(identifier: .sequence) {
+                try $0.serialize("1.3.6.1.5.5.7.3.1" as ASN1ObjectIdentifier)
+                try $0.serialize("1.3.6.1.5.5.7.3.2" as ASN1ObjectIdentifier)
+            }
         }
-        return extensions
+        // An empty basic constraints extension says that the certificate is not a certificate authority.
+        try append("2.5.29.19", isCritical: true, to: &output) { value in
+            value.appendConstructedNode(identifier: .sequence) { _ in }
+        }
+        // A certificate can hold only ASCII names, but the path of a Unix socket may have any character.
+        let hosts: [String] = hosts.filter { $0.allSatisfy(\.isASCII) }
+        guard !hosts.isEmpty else { return }
+        try append("2.5.29.17", to: &output) { value in
+            value.appendConstructedNode(identifier: .sequence) { names in
+                for host in hosts { appendHost(host, to: &names) }
+            }
+        }
+    }
+
+    private static func appendHost(_ host: String, to names: inout DER.Serializer) {
+        if let packed = packed(host) {
+            names.appendPrimitiveNode(identifier: tag(7)) { $0.append(contentsOf: packed) }
+        } else {
+            names.appendPrimitiveNode(identifier: tag(2)) { $0.append(contentsOf: Array(host.utf8)) }
+        }
+    }
+
+    private static func append(
+        _ identifier: ASN1ObjectIdentifier, isCritical: Bool = false, to output: inout DER.Serializer,
+        _ value: (inout DER.Serializer) throws -> Void
+    ) throws {
+        var content = DER.Serializer()
+        try value(&content)
+        try output.appendConstructedNode(identifier: .sequence) {
+            try $0.serialize(identifier)
+            if isCritical { try $0.serialize(true) }
+            try $0.serialize(ASN1OctetString(contentBytes: content.serializedBytes[...]))
+        }
+    }
+
+    private static func tag(_ number: UInt) -> ASN1Identifier {
+        ASN1Identifier(tagWithNumber: number, tagClass: .contextSpecific)
+    }
+
+    /// Appends a time as RFC 5280 section 4.1.2.5 demands: as UTCTime before 2050, and as GeneralizedTime from then on.
+    private static func appendTime(_ seconds: Int64, to output: inout DER.Serializer) throws {
+        let days = seconds.flooring(by: 86_400)
+        let date = CivilDate(daysSince1970: days)
+        let time = Int(seconds - days * 86_400)
+        let generalized = try GeneralizedTime(
+            year: Int(date.year), month: Int(date.month), day: Int(date.day), hours: time / 3600,
+            minutes: time / 60 % 60, seconds: time % 60, fractionalSeconds: 0)
+        guard generalized.year < 2050 else { return try output.serialize(generalized) }
+        try output.serialize(
+            UTCTime(
+                year: generalized.year, month: generalized.month, day: generalized.day, hours: generalized.hours,
+                minutes: generalized.minutes, seconds: generalized.seconds))
     }
 
     /// Returns the bytes of an IP address, or nil if `host` is a name.

@@ -40,20 +40,6 @@ extension ClientBootstrap {
         return channelInitializer(prepare).resolver(FoundAddresses(all: found.futureResult))
             .connect(host: host, port: port)
     }
-
-    /// Returns an address of `host` that accepts connections, for a library that cannot be given a resolver. A host's
-    /// only address is returned without a test. Blocks the calling thread.
-    package static func address(of host: String, accepting port: Int) throws -> String {
-        if IPAddress.isValid(host) { return host }
-        let all: [String] = try NameService.system.addresses.wait(for: host)
-        if all.count == 1 { return all[0] }
-        let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
-        return try ClientBootstrap(group: loop).resolver(FoundAddresses(all: loop.makeSucceededFuture(all)))
-            .connect(host: host, port: port).map { channel in
-                defer { channel.close(promise: nil) }
-                return channel.remoteAddress?.ipAddress ?? all[0]
-            }.wait()
-    }
 }
 
 /// A NIO resolver that answers both the A and the AAAA query from the result of a single lookup.

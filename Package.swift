@@ -37,7 +37,6 @@ let nioHPACK: Target.Dependency = .product(name: "NIOHPACK", package: "swift-nio
 let metrics: Target.Dependency = .product(name: "CoreMetrics", package: "swift-metrics")
 let configuration: Target.Dependency = .product(name: "Configuration", package: "swift-configuration")
 let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
-let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let subprocess: Target.Dependency = .product(name: "Subprocess", package: "swift-subprocess")
 let systemPackage: Target.Dependency = .product(name: "SystemPackage", package: "swift-system")
 let signals: Target.Dependency = .product(name: "UnixSignals", package: "swift-service-lifecycle")
@@ -138,7 +137,7 @@ var targets: [Target] = [
         ]),
     layer(
         "MartletTLS", at: "Sources/Network/TLS",
-        ["Base", "Platform", "MartletPlatformLinux", "MartletTLSCore", crypto, asn1, x509, nioCore, nioSSL, logging]),
+        ["Base", "Platform", "MartletPlatformLinux", "MartletTLSCore", crypto, asn1, nioCore, nioSSL, logging]),
     layer(
         "MartletPeerTransport", at: "Sources/Network/PeerTransport",
         [
@@ -245,8 +244,7 @@ var targets: [Target] = [
             "Base", "Platform", "MartletPlatformLinux", "MartletEtcdProto", "RaftCore", "MartletRaftProto",
             "MartletWAL",
             "MartletSnapshotStore", "MartletBolt", "MartletBackend", "MartletMVCC", "MartletMembership",
-            "MartletMemberCore", "MartletMemberRuntime", "MartletApply", "MartletAuth", "MartletStreams", crypto,
-            protobuf, "MartletTenancy",
+            "MartletApply", "MartletAuth", "MartletStreams", crypto, protobuf, "MartletTenancy",
         ]),
     layer(
         "MartletBackupFormat", at: "Sources/Backup/BackupFormat",
@@ -259,7 +257,6 @@ var targets: [Target] = [
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
             "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, logging,
-            .product(name: "AsyncHTTPClient", package: "async-http-client"),
         ]),
     layer(
         "MartletBackupRestoring", at: "Sources/Backup/BackupRestoring",
@@ -278,7 +275,7 @@ var targets: [Target] = [
     layer(
         "MartletAdministration", at: "Sources/Operations/Administration",
         [
-            "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletMemberCore", "MartletClient",
+            "Base", "MartletEtcdProto", "MartletUsage", "MartletMembership", "MartletClient",
             "MartletConnections", "MartletHTTP2", "MartletPlatformLinux", "MartletTLSCore", protobuf, nioCore, nioPosix,
             nioHTTP1, nioSSL, logging, "MartletTenancy",
         ]),
@@ -574,9 +571,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-async-algorithms", from: "1.1.4"),
-        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/swiftlang/swift-subprocess", from: "1.0.2"),
         .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),

@@ -48,7 +48,7 @@ struct LayerRules {
             "MartletDialing", "MartletConnections", "MartletClientAPI", "MartletProxy", "MartletServerCore",
             "MartletClient", "MartletTesting", "MartletAdministration", "MartletOperations", "MartletStreams",
             "MartletBackupStores", "MartletBackupRestoring", "MartletBackupRecording", "MartletCommandSupport",
-            "MartletTLS", "martlet", "martletctl", "martletutl",
+            "martlet", "martletctl", "martletutl",
         ],
         // The client imports it only where `FoundationEssentials` is missing. The other modules are not shipped.
         "Foundation": ["MartletClient", "Checkers", "ClusterSimulation", "martlet-sim", "martlet-bench"],
@@ -56,7 +56,7 @@ struct LayerRules {
 
     private static let serverPackages: Set<String> = [
         "swift-nio", "swift-nio-ssl", "swift-protobuf", "swift-crypto", "swift-asn1", "swift-log",
-        "swift-distributed-tracing", "swift-collections", "swift-certificates",
+        "swift-distributed-tracing", "swift-collections",
     ]
 
     private static let linkLimits: [LinkLimit] = [
@@ -87,6 +87,9 @@ struct LayerRules {
             targets: ["martlet", "MartletServer"],
             excludedPaths: ["Sources/Client/", "Sources/Backup/", "Sources/Operations/"],
             reason: "the server contains neither the client nor the tools"),
+        LinkLimit(
+            targets: ["martletctl"], excludedPaths: ["Sources/Member/MemberCore", "Sources/Server/"],
+            reason: "the member's core would enlarge the tool, slow its start, and make its build wait"),
         LinkLimit(
             targets: ["MartletClient", "MartletClientConfiguration"],
             modules: [

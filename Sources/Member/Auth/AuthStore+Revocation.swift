@@ -22,9 +22,20 @@ extension AuthStore {
         return ranges().allSatisfy(rights(of: identity.user).mayRead)
     }
 
-    /// Refuses a grant that is meant to narrow a permission, but would leave the wider permission in the role.
+    /// Refuses a change that would succeed without having the effect that its client asks for.
     package func checkEffect(of request: AuthRequest) throws(EtcdError) {
-        guard case .grantPermission(let name, let wanted?) = request, let role = role(name) else { return }
+        switch request {
+        case .grantPermission(let name, let wanted?):
+            if let role = role(name) { try checkNarrowing(to: wanted, in: role) }
+        case .changePassword(let name, let secret):
+            // Applying the change would discard the password.
+            if user(name)?.hasNoPassword == true, secret != AuthRequest.Secret() { throw .userTakesNoPassword }
+        default: break
+        }
+    }
+
+    /// Refuses a grant that is meant to narrow a permission, but would leave the wider permission in the role.
+    private func checkNarrowing(to wanted: Permission, in role: RoleRecord) throws(EtcdError) {
         let replaced: Int? = role.permissionReplaced(by: wanted)
         for position in role.positions(of: wanted.key) where position != replaced {
             let held = role.permissions[position]

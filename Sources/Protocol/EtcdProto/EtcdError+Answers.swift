@@ -15,7 +15,8 @@ extension EtcdError {
         .userEmpty, .userExists, .userNotFound, .roleEmpty, .roleExists, .roleNotFound, .roleNotGranted,
         .permissionNotGranted, .permissionNotGiven, .permissionDenied, .rootUserMissing, .rootRoleMissing,
         .invalidAuthManagement, .oldAuthRevision, .invalidAuthToken, .authNotEnabled, .authFailed, .noPasswordUser,
-        .zeroByteInPassword, .anyPasswordTooLong, .permissionNotNarrowed,
+        .zeroByteInPassword, .anyPasswordTooLong, .permissionNotNarrowed, .userTakesNoPassword,
+        .memberMayNeedClearPassword,
         // These errors mean that the member or the transport did not accept the request.
         .retryElsewhere, .fileBehindOnFullDisk, .notCapable, .proposalDropped, .anyRequestTooLarge,
         .anyUnknownService, .anyUnknownMethod, .anyUnknownAlarm,

@@ -25,6 +25,15 @@ extension EtcdError {
     package static let permissionNotNarrowed: EtcdError = EtcdError(
         .failedPrecondition,
         "etcdserver: the role would keep its wider permission for these keys; run role revoke-permission first")
+    package static let userTakesNoPassword: EtcdError = EtcdError(
+        .failedPrecondition,
+        "etcdserver: the user was added with --no-password and cannot get a password; "
+            + "add another user with its roles, or delete it and add it again")
+    /// The error for a new password while the cluster version is 3.4, and the version of a member is unknown.
+    package static let memberMayNeedClearPassword: EtcdError = EtcdError(
+        .unavailable,
+        "etcdserver: a member that has not responded may run etcd 3.4, which needs passwords in clear text; "
+            + "start or remove that member first")
     public static let invalidAuthToken = EtcdError(.unauthenticated, "etcdserver: invalid auth token")
     public static let authNotEnabled = EtcdError(
         .failedPrecondition, "etcdserver: authentication is not enabled")

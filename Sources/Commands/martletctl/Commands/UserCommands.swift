@@ -170,8 +170,8 @@ struct UserCommands: ParsableCommand {
             try session.printer.confirm(response, response.header, "Password updated")
         }
 
-        /// Throws if the cluster refuses the new password. A member discards the password of a user that was added
-        /// with `--no-password`, and only a login tells such a user from others.
+        /// Throws if the cluster refuses the new password. A member of etcd reports success for a user that was added
+        /// with `--no-password`, but discards the password, and only a login tells such a user from others.
         private func requireLogin(as name: String, _ password: String, _ session: Session) async throws {
             let request: Etcdserverpb_AuthenticateRequest = .with {
                 $0.name = name

@@ -6,6 +6,8 @@ struct PeerRecords {
     private var activeSince: [MemberID: Instant] = [:]
     /// The server versions of the members that have responded.
     private var versions: [MemberID: String] = [:]
+    /// The server version that each member has last reported, which is kept while the member does not respond.
+    private var lastVersions: [MemberID: String] = [:]
     /// Whether each peer runs Martlet, according to its last probe. Its version alone does not tell it from etcd.
     private var runsMartlet: [MemberID: Bool] = [:]
     /// For each peer, the version about which a warning has already been logged.
@@ -24,11 +26,17 @@ struct PeerRecords {
 
     mutating func take(_ answers: [PeerVersions]) {
         assert(Set(answers.map(\.member)).count == answers.count, "a member has two versions")
-        for answer in answers { versions[answer.member] = answer.server }
+        for answer in answers {
+            versions[answer.member] = answer.server
+            if let server = answer.server { lastVersions[answer.member] = server }
+        }
     }
 
     /// Returns a peer's server version, or nil if it has not responded yet or did not respond to the last request.
     func version(of id: MemberID) -> String? { versions[id] }
+
+    /// Returns the server version that a peer has last reported, or nil if it has reported none since this start.
+    func lastVersion(of id: MemberID) -> String? { lastVersions[id] }
 
     /// Whether a probe has shown that some peer runs etcd.
     var hasEtcd: Bool { runsMartlet.values.contains(false) }
@@ -52,6 +60,7 @@ struct PeerRecords {
         warned[id] = nil
         runsMartlet[id] = nil
         versions[id] = nil
+        lastVersions[id] = nil
     }
 }
 

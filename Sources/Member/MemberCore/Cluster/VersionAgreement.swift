@@ -54,14 +54,20 @@ struct VersionAgreement {
 
     private func requestVersions(_ context: MemberContext) {
         // With authentication on, every member needs the peers' versions to issue simple tokens that all of them
-        // accept.
-        let isNeeded = context.node.isLeader || context.applier.auth.isEnabled
+        // accept. At cluster version 3.4, it needs them to decide whether a password is logged in clear text.
+        let isNeeded = context.node.isLeader || context.applier.auth.isEnabled || context.hasClusterVersion34
         guard isNeeded, context.applier.cluster.members.contains(where: { $0.id != context.localID }),
             !context.peers.isAskingVersions, context.now >= context.peers.nextVersionRound
         else { return }
         context.peers.isAskingVersions = true
         context.peers.nextVersionRound = context.now + Self.roundInterval
         context.outgoing.asksVersions = true
+    }
+
+    /// Handles a peer that has become reachable, and may have restarted as another program. At cluster version 3.4 the
+    /// versions are requested at once, because the next password must not be logged for the former program.
+    func peerBecameReachable(_ context: MemberContext) {
+        if context.hasClusterVersion34 { context.peers.nextVersionRound = context.now }
     }
 
     /// Records the members' responses to a request for their versions.

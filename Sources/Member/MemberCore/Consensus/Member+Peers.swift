@@ -40,7 +40,9 @@ extension Member {
         case .snapshotSent(let id, let failed): snapshots.sent(to: id, failed: failed, context)
         case .activity(let id, let since):
             context.peers.setActivity(of: id, since: since)
-            if since != nil { contact.requestComparison(context) }
+            guard since != nil else { break }
+            contact.requestComparison(context)
+            versions.peerBecameReachable(context)
         case .ended(let id): processEnded(of: id)
         case .versions(let answers): versions.received(answers, context)
         case .program(let id, let isMartlet):

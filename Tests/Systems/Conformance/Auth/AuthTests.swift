@@ -20,6 +20,7 @@ import Testing
                 var tokens = [[Int: String]](repeating: [:], count: clients.count)
                 var generator = AuthStepGenerator(seed: seed, isWithin35: isWithin35)
                 var refusals: Set<String> = []
+                var takesNoPassword: [String: Bool] = [:]
                 for number in 0..<steps {
                     let opening = AuthStepGenerator.opening
                     let step = number < opening.count ? opening[number] : generator.next()
@@ -44,6 +45,16 @@ import Testing
                         let role = try await ask(
                             0, "Auth/RoleGet", Etcdserverpb_AuthRoleGetRequest.with { $0.role = grant.name })
                         #expect(try Self.isWider(role, than: grant.perm), "seed \(seed), step \(number), \(step.text)")
+                        continue
+                    }
+                    // Only Martlet refuses a password for a user that was added without one.
+                    if let addition = step.request as? Etcdserverpb_AuthUserAddRequest, case .message = ours {
+                        takesNoPassword[addition.name] = addition.options.noPassword
+                    }
+                    if let change = step.request as? Etcdserverpb_AuthUserChangePasswordRequest,
+                        case .failure(_, EtcdError.userTakesNoPassword.message) = ours
+                    {
+                        #expect(takesNoPassword[change.name] == true, "seed \(seed), step \(number), \(step.text)")
                         continue
                     }
                     let answers = try [await ask(0, step.path, step.request), ours].map(step.comparable)

@@ -9,8 +9,8 @@ public enum ClientCredentials: Sendable, Equatable {
     /// The claims of a signed token, which has been verified.
     case claims(ClientIdentity)
     /// The claims of a verified token, with the stored password hash that its user had at login. While the user keeps
-    /// that password, changes of users and roles do not invalidate the token. The case is indirect to keep requests
-    /// small.
+    /// that password, changes of users and roles do not invalidate the token. If the identity has the
+    /// ``ClientIdentity/unknownRevision``, the hash alone decides. The case is indirect to keep requests small.
     indirect case boundClaims(ClientIdentity, password: [UInt8])
     /// A token that is expired, malformed or has an invalid signature.
     case invalidToken
@@ -29,6 +29,12 @@ public enum ClientCredentials: Sendable, Equatable {
         case .none, .certificate, .authenticated, .root: false
         }
     }
+}
+
+extension ClientIdentity {
+    /// Replaces the auth revision of a token that may be from another history, such as the one before a restore. It is
+    /// older than every real revision, so no check of the revision passes.
+    package static let unknownRevision: UInt64 = 0
 }
 
 /// The result of identifying a client.
@@ -59,7 +65,9 @@ extension AuthStore {
         case .boundClaims(let identity, let password):
             // Healthy members can store different hashes of one password. So a token with another hash is not refused
             // here, but is judged by its auth revision.
-            return .known(user(identity.user)?.password == password ? renewed(identity) : identity)
+            guard user(identity.user)?.password == password else { return .known(identity) }
+            guard identity.revision == ClientIdentity.unknownRevision else { return .known(renewed(identity)) }
+            return .known(ClientIdentity(user: identity.user, revision: revision))
         case .certificate(let name): return .known(ClientIdentity(user: Array(name.utf8), revision: revision))
         case .authenticated(let identity): return .known(renewed(identity))
         case .root: return .known(ClientIdentity(user: Self.rootUser, revision: revision))

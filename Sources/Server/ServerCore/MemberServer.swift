@@ -178,7 +178,8 @@ package struct MemberServer: Sendable {
         }
         let server: ClientServer = ClientServer(
             configuration: clientServer, member: member, group: group,
-            limit: ConnectionLimit(maximum: budget.clients, logger: logger), authentication: authentication,
+            limit: ConnectionLimit(maximum: budget.clients, logger: logger),
+            authentication: authentication.inCluster(member.member.clusterID),
             processStatistics: { ProcessStatistics.current() }, logger: logger)
         parts.server = server
         for url in configuration.listenMetricsURLs {

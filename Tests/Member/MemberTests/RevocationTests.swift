@@ -167,6 +167,38 @@ import Testing
         #expect(site.cluster.snapshotsSent > 0 && site.cluster[follower].core.statistics().hasSeenAuthentication)
     }
 
+    /// The follower has yet to learn of the user when the password arrives.
+    @Test(arguments: [false, true], [false, true])
+    func aPasswordIsRefusedIfItWouldBeDiscarded(isEnabled: Bool, noPassword: Bool) throws {
+        let site = try UsersSite(isEnabled: isEnabled)
+        let follower = (site.leader + 1) % 3
+        site.cluster.deaf = [follower]
+        try site.change(
+            .authUserAdd,
+            Etcdserverpb_AuthUserAddRequest.with { ($0.name, $0.options.noPassword) = ("bob", noPassword) })
+        let change = Etcdserverpb_AuthUserChangePasswordRequest.with { ($0.name, $0.hashedPassword) = ("bob", "CCCC") }
+        let body = ClientRequest.Body.auth(.change(.authUserChangePassword, try change.serializedBytes()))
+        site.cluster[follower].post([ClientRequest(callID: 7, body: body, credentials: .root)])
+        try site.cluster.pass(.milliseconds(100))
+        site.cluster.deaf = []
+        let response = try site.response(7, at: follower).map { _ in true }
+        #expect(response == (noPassword ? .failure(.userTakesNoPassword) : .success(true)))
+    }
+
+    /// The token's auth revision is from another history, so only its password hash ties it to the user.
+    @Test(arguments: UsersSite.Change.allCases)
+    func aWatchWithATokenOfUnknownRevisionEndsLikeAnyOther(change: UsersSite.Change) throws {
+        let site = try UsersSite()
+        let alice = try #require(site.cluster[site.leader].core.applier.auth.user(Array("alice".utf8)))
+        let identity = ClientIdentity(user: alice.name, revision: ClientIdentity.unknownRevision)
+        var watching = try Watching(site, .boundClaims(identity, password: alice.password))
+        try site.make(change)
+        try site.put(["k0"], "after")
+        try watching.exchange()
+        #expect(watching.values == (change == .otherUser ? ["after"] : []))
+        #expect(watching.end == (change == .otherUser ? nil : .accessChanged))
+    }
+
     /// After any grants, the last one that has succeeded for a range says what the role may do there.
     @Test(arguments: 0..<10 as Range<UInt64>) func aGrantNarrowsOrFails(seed: UInt64) throws {
         var random = SeededGenerator(seed: seed)

@@ -67,6 +67,27 @@ import _CryptoExtras
         #expect(again.split(separator: ".")[1].sorted() != token.split(separator: ".")[1].sorted())
     }
 
+    @Test func aRevisionCountsOnlyFromThisClusterSinceTheStart() throws {
+        let pair = try #require(Self.pairs.first)
+        func member(of cluster: String, started: Date, signs: Bool = true) throws -> SignedTokens {
+            var tokens = try SignedTokens(
+                method: pair.method, privateKey: signs ? Data(pair.privateKey.utf8) : nil,
+                publicKey: Data(pair.publicKey.utf8), timeToLive: .seconds(60), started: started)
+            tokens.clusterID = cluster
+            return tokens
+        }
+        let token = try member(of: "a", started: now).sign(user: "alice", revision: 42, password: [1], now: now)
+        let unknown = ClientIdentity(user: identity.user, revision: ClientIdentity.unknownRevision)
+        let rows: [(SignedTokens, ClientCredentials)] = [
+            (try member(of: "a", started: now - 1), .boundClaims(identity, password: [1])),
+            (try member(of: "a", started: now + 0.01), .boundClaims(unknown, password: [1])),
+            (try member(of: "b", started: now - 1), .boundClaims(unknown, password: [1])),
+            (try member(of: "a", started: now - 1, signs: false), .claims(identity)),
+            (try member(of: "a", started: now + 1, signs: false), .claims(unknown)),
+        ]
+        for (verifier, expected) in rows { #expect(verifier.verify(token, now: now + 2)?.credentials == expected) }
+    }
+
     @Test(arguments: [UInt64(Int64.max), .max]) func takesTheLargestRevisions(revision: UInt64) throws {
         let signer = try tokens("HS256", privateKey: "secret")
         let token = try signer.sign(user: "alice", revision: revision, password: [], now: now)
@@ -174,7 +195,7 @@ import _CryptoExtras
         let signature = code.base64EncodedString().replacingOccurrences(of: "+", with: "-")
             .replacingOccurrences(of: "/", with: "_").replacingOccurrences(of: "=", with: "")
         let verified = try tokens("HS256", privateKey: "secret").verify(token + signature, now: now)
-        #expect(verified?.identity == ClientIdentity(user: Array("root".utf8), revision: 8))
+        #expect(verified?.credentials == .claims(ClientIdentity(user: Array("root".utf8), revision: 8)))
     }
 
     @Test(

@@ -1,3 +1,4 @@
+package import Base
 package import Platform
 
 /// The configuration of how a server's clients log in, and how they authenticate afterwards.
@@ -19,4 +20,13 @@ public struct Authentication: Sendable {
     let passwords: any Passwords
 
     package init(passwords: any Passwords) { self.passwords = passwords }
+
+    /// Returns these settings for a member of the given cluster, which signed tokens name as their origin.
+    package func inCluster(_ id: ClusterID) -> Authentication {
+        guard case .signed(var signed) = tokens else { return self }
+        signed.clusterID = "\(id)"
+        var settings: Authentication = self
+        settings.tokens = .signed(signed)
+        return settings
+    }
 }

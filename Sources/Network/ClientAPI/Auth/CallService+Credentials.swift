@@ -42,10 +42,7 @@ package struct CallCredentials: Sendable {
         case .simple: credentials = .simpleToken(text)
         case .signed(let tokens):
             let verified = tokens.verify(text)
-            credentials =
-                verified.map { token in
-                    token.password.map { .boundClaims(token.identity, password: $0) } ?? .claims(token.identity)
-                } ?? .invalidToken
+            credentials = verified?.credentials ?? .invalidToken
             expires = verified?.expires
         }
     }

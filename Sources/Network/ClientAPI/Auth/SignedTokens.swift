@@ -7,6 +7,10 @@ package import MartletAuth
 ///
 /// A further claim, which etcd ignores, binds a token to its user's password. That claim is the stored password hash,
 /// encrypted with a key derived from the private key, so it reveals nothing to the token's holder.
+///
+/// Another claim says which cluster has issued the token, and when. A restore or a forced start takes the auth revision
+/// back, and the same numbers then count other changes. Either needs a new start of the member. So the revision of a
+/// token counts only if this cluster has issued the token since the member's start.
 public struct SignedTokens: Sendable {
     /// The claims of a verified token.
     package struct Content: Sendable {
@@ -15,6 +19,15 @@ public struct SignedTokens: Sendable {
         /// The user's password hash at the time of the login. It is nil if the token has no such claim, or if this
         /// member lacks the key to decrypt the claim.
         package var password: [UInt8]?
+        /// Whether the token's auth revision may count the changes of another history than this member's.
+        package var mayHaveOtherHistory: Bool
+
+        /// The credentials with which the member identifies the token's client.
+        package var credentials: ClientCredentials {
+            var claimed: ClientIdentity = identity
+            if mayHaveOtherHistory { claimed.revision = ClientIdentity.unknownRevision }
+            return password.map { .boundClaims(claimed, password: $0) } ?? .claims(claimed)
+        }
     }
 
     /// The auth revision used when a token's `revision` claim does not fit a `uint64`. It is the value that Go's
@@ -26,6 +39,10 @@ public struct SignedTokens: Sendable {
     /// The key that encrypts the user's password hash inside a token, or nil if no private key is configured. It is
     /// kept as bytes, because `SymmetricKey` is not `Sendable` on every platform.
     private let bindingKey: Data?
+    /// The time at which the member has started.
+    private let started: Date
+    /// The ID of the member's cluster. Set it before the first token is issued or verified.
+    package var clusterID: String = ""
 
     private struct Header: Codable {
         var alg: String
@@ -39,6 +56,15 @@ public struct SignedTokens: Sendable {
         /// The "not before" claim: the token is invalid before this time.
         var nbf: Double?
         var martletBinding: String?
+        var martletOrigin: Origin?
+    }
+
+    /// The cluster that has issued a token, and the time of that. The standard claim `iat` is not used, because some
+    /// releases of etcd refuse a token whose `iat` is ahead of their clock.
+    private struct Origin: Codable {
+        var cluster: String
+        /// The seconds since 1970, with their fraction.
+        var time: Double
     }
 
     /// - Parameters:
@@ -46,9 +72,11 @@ public struct SignedTokens: Sendable {
     ///   - privateKey: the key in PEM, or the secret of the `HS` methods. Without a private key, tokens can be verified
     ///     but not issued.
     ///   - publicKey: the key in PEM. If it is nil, it is derived from the private key.
+    ///   - started: the time at which the member has started.
     public init(
-        method: String, privateKey: Data?, publicKey: Data?, timeToLive: Duration
+        method: String, privateKey: Data?, publicKey: Data?, timeToLive: Duration, started: Date = Date()
     ) throws(SignatureSetupError) {
+        self.started = started
         scheme = try SignatureScheme.make(method, privateKey: privateKey, publicKey: publicKey)
         self.timeToLive = TimeInterval(timeToLive.components.seconds)
         bindingKey = privateKey.map { secret in
@@ -66,6 +94,7 @@ public struct SignedTokens: Sendable {
         claims.martletBinding = try bindingKey.map {
             Self.base64URL(try ChaChaPoly.seal(password, using: SymmetricKey(data: $0)).combined)
         }
+        claims.martletOrigin = Origin(cluster: clusterID, time: now.timeIntervalSince1970)
         let encoder = JSONEncoder()
         let text =
             Self.base64URL(try encoder.encode(Header(alg: scheme.name))) + "."
@@ -88,7 +117,14 @@ public struct SignedTokens: Sendable {
         let revision: UInt64 = UInt64(exactly: claims.revision.rounded(.towardZero)) ?? Self.farRevision
         return Content(
             identity: ClientIdentity(user: Array(claims.username.utf8), revision: revision), expires: expires,
-            password: claims.martletBinding.flatMap(password(in:)))
+            password: claims.martletBinding.flatMap(password(in:)), mayHaveOtherHistory: mayHaveOtherHistory(claims))
+    }
+
+    private func mayHaveOtherHistory(_ claims: Claims) -> Bool {
+        // A token of etcd or of another issuer has nothing but its revision to be judged by.
+        guard claims.martletBinding != nil else { return false }
+        guard let origin = claims.martletOrigin else { return true }
+        return origin.cluster != clusterID || origin.time < started.timeIntervalSince1970
     }
 
     private func password(in binding: String) -> [UInt8]? {

@@ -65,7 +65,8 @@ tls:
 
 auth:
   # A secret whose key `password` is root's password, without a line end or spaces around it. It turns authentication
-  # on in a new, an existing or a restored cluster, unless its members have seen it on before.
+  # on in a new, an existing or a restored cluster, unless its members have seen it on before. If every pod has
+  # joined the cluster, as after the first one lost its volume, a user root with another password also keeps it off.
   # Pods join, and the backup runs, with it. After a change of the password, change the secret and restart the pods.
   rootPasswordSecret: ""
 

@@ -37,7 +37,7 @@ public struct AuthStore: Sendable {
     /// Whether authentication has been enabled at any time since the member started.
     package private(set) var hasBeenEnabled: Bool = false
     /// Whether the backend has the key `authEnabled`, which is first written when authentication is first enabled.
-    private var hasStoredSwitch: Bool = false
+    package private(set) var hasStoredSwitch: Bool = false
     /// The valid simple tokens, which exist only in memory.
     public internal(set) var tokens = SimpleTokens()
 

@@ -1,6 +1,5 @@
 internal import Base
 internal import MartletEtcdProto
-internal import MartletMemberCore
 internal import MartletMembership
 
 /// One result of `martletctl doctor`: something that the operator should know, and what to do about it.
@@ -357,9 +356,9 @@ extension Examination {
             Finding(
                 severity: .warning, check: "authentication", subject: "",
                 text: "clients need no login, although a member has --initial-root-password-file",
-                remedy: "The flag has no effect on a member that has joined the cluster, or has seen authentication "
-                    + "on. Give root a password with `user add` or `user passwd`, and run `martletctl auth enable`; or "
-                    + "remove the flag.")
+                remedy: "The flag does not undo `auth disable`, and a member that has joined the cluster leaves a "
+                    + "user root with another password alone. Give root a password with `user add` or `user passwd` "
+                    + "and the role root, and run `martletctl auth enable`; or remove the flag.")
         ]
     }
 

@@ -212,8 +212,7 @@ package enum FlagTable {
                 "Type of auth tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m."),
             .text(
                 "initial-root-password-file", "", \.initialRootPasswordFile,
-                "File with a password for the user root: enables authentication, unless the member has joined or seen it on."
-            ),
+                "File with a password for the user root: enables authentication, but undoes no auth disable."),
             .unsigned(
                 "bcrypt-cost", "10", \.bcryptCost,
                 "bcrypt cost for hashing passwords, 4 to 31; each step doubles the time."),

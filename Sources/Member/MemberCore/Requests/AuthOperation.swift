@@ -23,6 +23,10 @@ public enum AuthOperation: Sendable {
     case administrator
     /// Checks that the client is an administrator according to this member's own state, which needs no quorum.
     case localAdministrator
+    /// Checks that the client may write this key according to this member's own state. The response is empty.
+    case writer([UInt8])
+    /// Returns the encoded ``RootSetup``. Clients never see it.
+    case rootSetup
     /// Returns the name of the client's user according to this member's state, or nothing while authentication is off.
     case userName
     /// Returns the client's encoded ``ClientIdentity`` if its credentials are current. The identity is anonymous while
@@ -80,7 +84,9 @@ extension AuthOperation {
     func authorize(_ identity: ClientIdentity, in auth: inout AuthStore) throws(EtcdError) {
         assert(auth.isEnabled, "without authentication every client has all rights")
         switch self {
-        case .change, .users, .roles, .administrator, .localAdministrator: try auth.checkAdministrator(identity)
+        case .change, .users, .roles, .administrator, .localAdministrator, .rootSetup:
+            try auth.checkAdministrator(identity)
+        case .writer(let key): try auth.checkWrite(identity, KeyRange(key: key, rangeEnd: []))
         case .user(let name):
             if !name.isEmpty, name == identity.user { return }
             try auth.checkAdministrator(identity)
@@ -96,7 +102,8 @@ extension AuthOperation {
     func answer(from auth: AuthStore, to out: inout [UInt8]) throws(EtcdError) {
         switch self {
         case .change, .authenticate: preconditionFailure("a change is not answered without a log entry")
-        case .administrator, .localAdministrator, .userName, .identity, .visibleTenants: break
+        case .administrator, .localAdministrator, .writer, .userName, .identity, .visibleTenants: break
+        case .rootSetup: RootSetup(auth).append(to: &out)
         case .status:
             if auth.isEnabled { Wire.appendVarintField(2, 1, to: &out) }
             Wire.appendVarintField(3, auth.revision, to: &out)
@@ -122,7 +129,8 @@ extension AuthOperation {
     /// Whether the response to a client starts with the member's header.
     var hasHeader: Bool {
         switch self {
-        case .administrator, .localAdministrator, .userName, .identity, .visibleTenants, .account: false
+        case .administrator, .localAdministrator, .writer, .rootSetup, .userName, .identity, .visibleTenants, .account:
+            false
         default: true
         }
     }

@@ -120,7 +120,6 @@ extension Member {
         metrics.isAuthEnabled = context.applier.auth.isEnabled
         metrics.hasSeenAuthentication = context.applier.auth.hasBeenEnabled
         metrics.lacksAuthentication = context.configuration.expectsAuthentication && !metrics.isAuthEnabled
-        metrics.rootTakesNoPassword = context.applier.auth.user(AuthStore.rootUser)?.hasNoPassword ?? false
         metrics.alarms = alarms
         metrics.quarantine = context.quarantine?.reason
         metrics.isDamaged = integrity.state.damage != nil

@@ -132,8 +132,6 @@ public struct MemberStatistics: Sendable {
     package var hasSeenAuthentication: Bool = false
     /// Whether authentication is off although the settings name a password for root.
     package var lacksAuthentication: Bool = false
-    /// Whether root exists, and can log in only with a certificate.
-    package var rootTakesNoPassword: Bool = false
     /// The raised alarms of all members, ordered by kind and member.
     public var alarms: [Alarm] = []
     public var slowApplies: UInt64 = 0

@@ -6,6 +6,8 @@ import Testing
 
 /// `--initial-root-password-file`.
 @Suite(.serialized, .needsOwnProcess) struct InitialRootTests {
+    private static let quick: [String] = ["--heartbeat-interval=30", "--election-timeout=300"]
+
     private func with(_ body: (ServerProgram, _ directory: String, _ flags: [String]) async throws -> Void) async throws
     {
         guard let martlet = Programs.martlet(for: "a first password") else { return }
@@ -121,21 +123,55 @@ import Testing
         }
     }
 
-    @Test func aMemberThatHasJoinedChangesNothing() async throws {
-        try await with { martlet, directory, flags in
-            var options = (0..<2).map { TestServer.Options(dataDirectory: "\(directory)/\($0)") }
-            for i in 0..<2 { options[i].name = "m\(i)" }
-            let founder = try await TestServer.start(martlet, options[0])
-            let addition = Etcdserverpb_MemberAddRequest.with { $0.peerUrls = [options[1].peerURL] }
-            try await AuthClient.connect(to: founder)
-                .expect("Cluster/MemberAdd", addition, as: Google_Protobuf_Empty.self)
-            options[1].initialCluster = options.map { "\($0.name)=\($0.peerURL)" }.joined(separator: ",")
-            options[1].arguments = ["--initial-cluster-state=existing"]
-            try await TestServer.start(martlet, options[1]).stop()
-            options[1].arguments = flags
-            let joined = try await TestServer.start(martlet, options[1])
-            #expect(try await servesAnybody(joined))
-            for member in [founder, joined] { await member.crash() }
+    /// The state of root when a member that has joined gets the flag.
+    enum Root: CaseIterable {
+        case missing
+        /// Another member with the flag has died after its first step.
+        case halfSetUp
+        case otherPassword
+        /// Root has the file's password, and authentication was on while the member was down.
+        case disabledAgain
+    }
+
+    @Test(arguments: Root.allCases) func aMemberThatHasJoinedLeavesAnOperatorsRootAlone(root: Root) async throws {
+        try await with { martlet, _, flags in
+            try await ClusterUnderTest.with([martlet], arguments: Self.quick) { cluster in
+                let learner = try await cluster.addLearner(martlet, arguments: Self.quick)
+                await cluster.stop(learner)
+                let client = try await AuthClient.connect(to: #require(cluster.members[0].server))
+                switch root {
+                case .missing: break
+                case .halfSetUp: try await client.addUser("root", "se cret")
+                case .otherPassword: try await client.addUser("root", "other")
+                case .disabledAgain:
+                    try await client.addUser("root", "se cret", roles: ["root"])
+                    try await client.enable()
+                    try await client.expect(
+                        "Auth/AuthDisable", Etcdserverpb_AuthDisableRequest(), token: client.logIn("root", "se cret"),
+                        as: Google_Protobuf_Empty.self)
+                }
+                try cluster.launch(learner) { $0.arguments += flags }
+                let isOpen = root == .otherPassword || root == .disabledAgain
+                let server = try #require(cluster.members[learner].server)
+                #expect(try await servesAnybody(server) == isOpen)
+                if !isOpen { #expect(try await !client.logIn("root", "se cret").isEmpty) }
+            }
+        }
+    }
+
+    @Test func membersThatHaveAllJoinedCloseTheirClusterTogether() async throws {
+        try await with { martlet, _, flags in
+            try await ClusterUnderTest.with([martlet], arguments: Self.quick) { cluster in
+                for _ in 0..<2 { try await cluster.join(martlet, arguments: Self.quick) }
+                try await cluster.remove(0)
+                for i in 0..<2 { await cluster.crash(i) }
+                for i in 0..<2 { try cluster.launch(i) { $0.arguments += flags } }
+                for member in cluster.members {
+                    let server = try #require(member.server)
+                    #expect(try await !servesAnybody(server))
+                    #expect(try await !AuthClient.connect(to: server).logIn("root", "se cret").isEmpty)
+                }
+            }
         }
     }
 

@@ -37,7 +37,9 @@ extension EtcdClient {
     /// ``withLease(timeToLive:_:)``, and when the holder's key is deleted. The client watches that key from 20 ms after
     /// its creation, so a shorter `body` does not learn of a deletion. `body` runs on the caller's actor. The name of a
     /// lock must not begin with another lock's name followed by a slash.
-    /// - Throws: ``ClientError/Code/lost`` if the lease or the key is lost, even while waiting; any error of `body`.
+    /// - Throws: ``ClientError/Code/lost`` if the lease or the key is lost, even while waiting;
+    ///   ``ClientError/Code/permissionDenied`` if the user may no longer write the key when its turn comes; any error
+    ///   of `body`.
     @discardableResult public func withLock<Result: Sendable>(
         _ name: ByteString, timeToLive: Duration = .seconds(10),
         @_inheritActorContext @_implicitSelfCapture _ body: @escaping @Sendable (Ownership) async throws -> Result

@@ -29,19 +29,52 @@ extension EtcdClient {
         _ queue: Queue, timeToLive: Duration, _ body: @escaping @Sendable (Ownership) async throws -> Result
     ) async throws -> Result {
         try await entering(queue, timeToLive: timeToLive) { own, hasTurn in
-            while !hasTurn, case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
-                // Watch only the keys directly ahead of this client's key in the lock's queue. While all of those
-                // exist, no other deletion can give this client the lock.
-                if keys.count == 1 {
-                    try await awaitDeletion(of: keys[0], after: point)
-                } else {
-                    try await awaitDeletion(ofOneOf: keys, under: queue.blockers, after: point)
-                }
+            if !hasTurn {
+                repeat { try await awaitTurn(of: own, in: queue) } while try await !mayTakeTurn(own)
             }
             // This task is cancelled if the lock's lease or key is lost, which may have happened just as the wait
             // ended.
             try Task.checkCancellation()
             return try await body(own)
+        }
+    }
+
+    /// Waits until fewer keys are ahead of `own` than the queue has permits.
+    private func awaitTurn(of own: Ownership, in queue: Queue) async throws {
+        while case let (keys, point) = try await ahead(of: own, in: queue), keys.count >= queue.permits {
+            // Watch only the keys directly ahead of this client's key in the lock's queue. While all of those exist, no
+            // other deletion can give this client the lock.
+            if keys.count == 1 {
+                try await awaitDeletion(of: keys[0], after: point)
+            } else {
+                try await awaitDeletion(ofOneOf: keys, under: queue.blockers, after: point)
+            }
+        }
+    }
+
+    /// Checks that this client's user may still write its key, because waiting has needed only the right to read. The
+    /// check is a transaction that deletes the key if it is missing, and so changes nothing.
+    /// - Returns: false if the queue has to be read again.
+    /// - Throws: ``ClientError/Code/permissionDenied`` if the user has lost the right.
+    private func mayTakeTurn(_ own: Ownership) async throws -> Bool {
+        let settings: Configuration = connections.configuration
+        // A client that names no user could read the queue only because authentication is off.
+        guard settings.credentials != nil || settings.tls?.certificateFile != nil || settings.tls?.identity != nil
+        else { return true }
+        let request: Etcdserverpb_TxnRequest = transactionRequest(
+            Transaction().when(.isMissing(own.key)).then(.delete(.key(own.key))))
+        do {
+            let response: Etcdserverpb_TxnResponse = try await retrying {
+                try await call("KV/Txn", request, as: .idempotent)
+            }
+            return !response.succeeded
+        } catch let error as ClientError where error.isOldAuthRevision {
+            // Some user or role has changed while the transaction was in flight. If that has ended this client's token,
+            // the next read fails.
+            return false
+        } catch let error as ClientError where error.code == .noSpace {
+            // etcd 3.5 refuses every transaction once it has reached its quota, and locks must pass on even then.
+            return true
         }
     }
 

@@ -80,6 +80,9 @@ struct Candidacy: Sendable {
                 switch standing {
                 case .entered:
                     standing = try await readQueue(entry)
+                    // The user may have lost the right to write while the call waited. It could then neither renew its
+                    // lease nor give its turn up.
+                    if case .first = standing { try await member.requireWriteAccess(to: key) }
                 case .hasOtherValue(let modRevision):
                     standing = try await proclaim(&entry, ifModifiedAt: modRevision)
                 case .behind(let predecessor, let revision):

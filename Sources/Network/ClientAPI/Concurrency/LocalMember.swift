@@ -59,6 +59,14 @@ package struct LocalMember: Sendable {
     /// Submits a request about users and roles.
     func auth(_ operation: AuthOperation) async throws -> [UInt8] { try await submitAuth(operation, credentials) }
 
+    /// Throws unless the client may write `key`. The member judges by its own state, so call this after a linearizable
+    /// read.
+    func requireWriteAccess(to key: Data) async throws {
+        // A client without credentials could make that read only because authentication is off.
+        if credentials.credentials == .none { return }
+        _ = try await auth(.writer(Array(key)))
+    }
+
     /// Watches keys from `revision` on, until the task that reads the stream ends or is cancelled. The stream also ends
     /// if a compaction has removed events that the watch needs, and the caller must then read the keys again.
     func watch(_ key: Data, to rangeEnd: Data, from revision: Int64) -> Events {

@@ -205,12 +205,14 @@ private final class Relay: ProxiedCall {
         let bound: [(name: String, value: String)] =
             call.metadata?.maxStaleness.map { [("martlet-max-staleness-ms", String(decoding: $0, as: UTF8.self))] }
             ?? []
+        let ordered: OrderedCall = OrderedCall(request, to: path)
         upstream = downstream.service.upstream.open(
-            path, request, headers: downstream.caller.headers + bound, deadline: call.deadline
+            ordered.path, ordered.request, headers: downstream.caller.headers + bound, deadline: call.deadline
         ) {
             [self] event in
             switch event {
-            case .message(let message):
+            case .message(let received):
+                let message: [UInt8] = ordered.response(received)
                 guard let response = try? downstream.service.namespace.response(message, of: path.dropFirst()) else {
                     return downstream.end(.undecodable)
                 }

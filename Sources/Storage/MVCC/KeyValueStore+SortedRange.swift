@@ -6,15 +6,9 @@ extension RangeCommand {
     /// The highest limit for which the index is searched in the order of creation.
     private static let highestSearchedLimit: Int = 16
 
-    /// Whether only the first `limit + 1` keys in key order are sorted, as they are for a request with a limit but
-    /// without an explicit order or filters.
-    fileprivate var cutsBeforeSorting: Bool {
-        sortOrder == .none && !hasFilter && resultLimit < .max
-    }
-
     /// Whether the request asks only for the oldest or the newest few keys of a range, as locks and elections do.
     fileprivate var wantsFewByCreation: Bool {
-        sortTarget == .createRevision && resultLimit <= Self.highestSearchedLimit && !cutsBeforeSorting
+        sortTarget == .createRevision && resultLimit <= Self.highestSearchedLimit
             && minModRevision == 0 && maxModRevision == 0 && !rangeEnd.isEmpty
     }
 }
@@ -71,12 +65,10 @@ extension KeyValueStore {
         if command.wantsFewByCreation, walk.next == nil, !walk.onlyCounts {
             try collectByCreation(&walk, &sorter, command, in: request, &budget)
         }
-        let last = command.cutsBeforeSorting ? command.resultLimit + 1 : .max
         var admitted = walk.admitted
         defer { walk.admitted = admitted }
         return try visitNext(&walk, command, in: request, &budget) {
             (visible, _, ordinal, budget) throws(StoreError) in
-            if ordinal > last { return false }
             let item = try item(ordinal, visible, command, &budget)
             guard command.admits(modified: item.modified.main, created: item.created) else { return true }
             admitted += 1

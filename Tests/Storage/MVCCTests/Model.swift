@@ -45,11 +45,7 @@ struct Model {
         response.count = Int64(found.count)
         if request.countOnly { return response }
         var kvs = found
-        let hasFilter =
-            request.minModRevision != 0 || request.maxModRevision != 0 || request.minCreateRevision != 0
-            || request.maxCreateRevision != 0
         let limit = Int(request.limit)
-        if request.sortOrder == .none, !hasFilter, limit > 0 { kvs = Array(kvs.prefix(limit + 1)) }
         if request.maxModRevision != 0 { kvs.removeAll { $0.modRevision > request.maxModRevision } }
         if request.minModRevision != 0 { kvs.removeAll { $0.modRevision < request.minModRevision } }
         if request.maxCreateRevision != 0 { kvs.removeAll { $0.createRevision > request.maxCreateRevision } }

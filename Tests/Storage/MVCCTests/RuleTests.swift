@@ -56,8 +56,8 @@ import Testing
         }
     }
 
-    /// Without an order, one more than the limit is taken in key order and only then sorted.
-    @Test func limitBeforeUnaskedSort() throws {
+    /// Without an order the results ascend, and the limit applies to the sorted range.
+    @Test func limitAppliesAfterSorting() throws {
         let real = try TestStore()
         for (key, value) in [("a", "3"), ("b", "2"), ("c", "1"), ("d", "0")] { try real.put(key, value) }
         func keys(_ order: Etcdserverpb_RangeRequest.SortOrder) throws -> [String] {
@@ -71,7 +71,7 @@ import Testing
                 }
             ).kvs.map { String(decoding: $0.key, as: UTF8.self) }
         }
-        #expect(try keys(.none) == ["c", "b"])
+        #expect(try keys(.none) == ["d", "c"])
         #expect(try keys(.ascend) == ["d", "c"])
         #expect(try keys(.descend) == ["a", "b"])
     }

@@ -52,7 +52,8 @@ struct Get: ClientCommand {
             throw CommandFailure(.unsupported, "bad sort target \(sortBy)")
         }
         // Keys are returned in ascending order anyway, and a server that is asked to sort reads the whole range.
-        request.sortOrder = target == .key && order == .ascend ? .none : order
+        // Any other target needs an explicit order, because without one etcd applies the limit before it sorts.
+        request.sortOrder = order == .descend ? .descend : target == .key ? .none : .ascend
         request.sortTarget = target
         for (least, most) in [(minCreateRev, maxCreateRev), (minModRev, maxModRev)] where most > 0 && least > most {
             throw CommandFailure(.unsupported, "the least revision, \(least), is above the greatest, \(most)")
@@ -71,8 +72,12 @@ struct Get: ClientCommand {
     func run(_ session: Session) async throws {
         let request: Etcdserverpb_RangeRequest = try request()
         let kind: CallKind = request.serializable ? .local : .retryable
+        // A stream cannot have an explicit order, and without one etcd sorts each message separately. So a range that
+        // is only given a sort target is read in one message.
+        let isStreamed: Bool = stream && (request.sortTarget == .key || !order.isEmpty)
         let response: Etcdserverpb_RangeResponse =
-            stream ? try await streamed(request, kind, session) : try await session.call("KV/Range", request, as: kind)
+            isStreamed
+            ? try await streamed(request, kind, session) : try await session.call("KV/Range", request, as: kind)
         if countOnly, session.printer.format != .fields {
             throw CommandFailure(.arguments, "--count-only is only for `--write-out=fields`")
         }

@@ -65,6 +65,8 @@ struct RequestGenerator {
         if random.chance(1, in: 2) {
             request.sortOrder = .init(rawValue: random.next(below: 3)) ?? .none
             request.sortTarget = .init(rawValue: random.next(below: 5)) ?? .key
+            // Without an order, etcd applies the limit before it sorts, and Martlet does not.
+            if request.sortOrder == .none, request.sortTarget != .key, request.limit > 0 { request.sortOrder = .ascend }
         }
         if mayBeInvalid, random.chance(1, in: 20) {
             request.sortOrder = .UNRECOGNIZED([3, 7, -1, 1 << 30].randomElement(using: &random) ?? 3)

@@ -5,8 +5,8 @@ internal import MartletEtcdProto
 /// The state of a `HashKV` computation over the rows up to a revision. It advances in short steps, between which the
 /// store may change. Format: docs/formats/backend.md, "Hashes".
 public struct HashRun: Sendable {
-    /// The requested revision; 0 for the current one.
-    fileprivate let revision: Int64
+    /// The revision of the compaction whose recorded hash answers the request, or nil if no recorded hash may.
+    fileprivate let recordedRevision: Int64?
     /// The last main revision that the hash includes.
     fileprivate let last: Int64
     /// The store's compaction revision when hashing began. A later compaction makes hashing start over.
@@ -28,13 +28,18 @@ extension KeyValueStore {
     /// Begins to hash the rows up to `revision`, or up to the current revision for 0. O(1), but O(keys) if no key
     /// exists at that revision.
     public func beginHash(_ revision: Int64) throws(StoreError) -> HashRun {
-        if recordedHash(revision) == nil {
+        // A compaction at revision 0 records the hash of no rows, which is not that of the current revision.
+        try beginHash(revision, orRecordedAt: revision == 0 ? nil : revision)
+    }
+
+    private func beginHash(_ revision: Int64, orRecordedAt recorded: Int64?) throws(StoreError) -> HashRun {
+        if recordedHash(recorded) == nil {
             if revision > currentRevision { throw .rejected(.futureRevision) }
             if revision > 0, revision < compactRevision { throw .rejected(.compacted) }
         }
         let last = revision == 0 ? currentRevision : revision
         return HashRun(
-            revision: revision, last: last, compactRevision: compactRevision, keepsAny: index.hasAny(at: last))
+            recordedRevision: recorded, last: last, compactRevision: compactRevision, keepsAny: index.hasAny(at: last))
     }
 
     /// Hashes the next rows.
@@ -45,7 +50,7 @@ extension KeyValueStore {
     /// - Throws: if a row cannot be read, or the revision has been compacted since `beginHash`.
     public func hashStep(_ run: inout HashRun, limit: Int = hashSlice) throws(StoreError) -> KeyValueHash? {
         precondition(limit > 0, "a hash step of \(limit)")
-        if let recorded = recordedHash(run.revision) { return recorded }
+        if let recorded = recordedHash(run.recordedRevision) { return recorded }
         // A negative revision is valid and includes no rows.
         guard run.last >= 0 else {
             return KeyValueHash(hash: run.hash.value, compactRevision: compactRevision, revision: run.last)
@@ -53,7 +58,7 @@ extension KeyValueStore {
         if run.last < compactRevision { throw .rejected(.compacted) }
         if run.compactRevision != compactRevision {
             run = HashRun(
-                revision: run.revision, last: run.last, compactRevision: compactRevision,
+                recordedRevision: run.recordedRevision, last: run.last, compactRevision: compactRevision,
                 keepsAny: index.hasAny(at: run.last))
         }
         // Build the Bloom filter that saves index look-ups only in the second call: for a short hash it would cost more
@@ -116,13 +121,17 @@ extension KeyValueStore {
         }
     }
 
-    private func recordedHash(_ revision: Int64) -> KeyValueHash? {
+    private func recordedHash(_ revision: Int64?) -> KeyValueHash? {
         compaction.hashes.last { $0.revision == revision }
     }
 
     /// Begins to compute the hash that an encoded `HashKVRequest` asks for. Continue with `hashStep`.
-    public func beginHash(_ request: [UInt8]) throws(StoreError) -> HashRun {
-        try beginHash(try decoding { () throws(WireError) in try WireMessage(request).signed(1) })
+    /// - Parameter isFromPeer: whether another member asks. A peer names revision 0 only to compare the hash that a
+    ///   compaction at 0 has recorded, and gets that hash. With the current one, a leader that runs etcd would take
+    ///   this member to be compacted beyond itself, and raise the CORRUPT alarm.
+    public func beginHash(_ request: [UInt8], isFromPeer: Bool) throws(StoreError) -> HashRun {
+        let revision: Int64 = try decoding { () throws(WireError) in try WireMessage(request).signed(1) }
+        return try isFromPeer ? beginHash(revision, orRecordedAt: revision) : beginHash(revision)
     }
 
     /// Makes the next compactions record their hashes if a peer's `HashKVRequest` asks for the compaction revision.

@@ -83,8 +83,17 @@ import Testing
         try real.put("a", "1")
         try real.compact(0)
         try real.finishCompaction()
-        #expect(try real.store.hashKV(0) == KeyValueHash(hash: 1_084_519_789, compactRevision: -1, revision: 0))
-        #expect(refusal { try real.compact(0) } == .compacted)
+        for revision: Int64 in [0, -1, .min] { #expect(refusal { try real.compact(revision) } == .compacted) }
+        // Only a peer gets the hash that the compaction has recorded.
+        var run = try real.store.beginHash([], isFromPeer: true)
+        #expect(try real.store.hashStep(&run) == KeyValueHash(hash: 1_084_519_789, compactRevision: -1, revision: 0))
+        let current = try real.store.hashKV(2)
+        run = try real.store.beginHash([], isFromPeer: false)
+        #expect(try real.store.hashStep(&run) == current)
+        #expect(try real.store.hashKV(0) == current)
+        try real.commit()
+        try real.reopen()
+        #expect(try real.store.hashKV(0) == current)
     }
 
     /// - Parameter limit: how much a slice does.

@@ -275,7 +275,7 @@ extension IntegrityChecks {
         guard !hashes.isFull else { throw context.refusal(.maintenance) }
         let id = context.pending.insert(
             PendingRequest(address, .hash, until: deadline, body: .hashKV(request), caller: caller))
-        hashes.accept(request, for: id, at: context.now)
+        hashes.accept(request, for: id, isFromPeer: caller == nil, at: context.now)
     }
 
     /// Does a limited amount of work on the requested store hashes, and delivers those that are finished.

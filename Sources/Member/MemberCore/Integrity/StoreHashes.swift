@@ -24,6 +24,7 @@ struct StoreHashes {
         var requester: Requester
         /// The encoded `HashKVRequest`.
         var request: [UInt8]
+        var isFromPeer: Bool = false
         var begun: Instant
         /// The computation in progress. It is nil before hashing has begun, and after the store has been replaced.
         var run: HashRun?
@@ -53,9 +54,9 @@ struct StoreHashes {
 
     /// Queues a client's request for a hash.
     /// - Parameter request: The encoded `HashKVRequest`.
-    mutating func accept(_ request: [UInt8], for client: PendingID, at now: Instant) {
+    mutating func accept(_ request: [UInt8], for client: PendingID, isFromPeer: Bool, at now: Instant) {
         assert(!isFull, "more clients wait than the limit allows")
-        append(Waiting(requester: .client(client), request: request, begun: now), at: now)
+        append(Waiting(requester: .client(client), request: request, isFromPeer: isFromPeer, begun: now), at: now)
     }
 
     /// Requests the hash of the store as it is now, to compare it with the peers' hashes. The hash that a compaction
@@ -81,7 +82,11 @@ struct StoreHashes {
             let hash: Result<KeyValueHash, StoreError>
             do throws(StoreError) {
                 var run: HashRun
-                if let begun = first.run { run = begun } else { run = try store.beginHash(first.request) }
+                if let begun = first.run {
+                    run = begun
+                } else {
+                    run = try store.beginHash(first.request, isFromPeer: first.isFromPeer)
+                }
                 guard let complete = try store.hashStep(&run) else {
                     first.run = run
                     waiting[0] = first

@@ -40,7 +40,7 @@ extension WatchHub {
 
     /// Handles the member's answer with its revision. The stream may have been closed and reopened in the meantime.
     mutating func receive(_ answer: FeedResponse, to request: FeedRequest.ID) {
-        if case .revision(_, let compacted, let published) = answer {
+        if case .revision(_, let compacted, let published, _) = answer {
             self.compacted = max(self.compacted, compacted)
             follow(from: published)
         }
@@ -68,15 +68,15 @@ extension WatchHub {
             waitingRequests -= 1
             if streams[stream]?.isRevoked == true { continue }
             switch (next.request, next.answer) {
-            case (.create(let description), .revision(let current, let compacted, _)?):
-                create(description, on: stream, current: current, compacted: compacted)
+            case (.create(let description), .revision(let current, let compacted, _, let floor)?):
+                create(description, on: stream, current: current, compacted: max(compacted, floor))
             case (.create, .refused(let reason, let current)?): refuse(stream, reason, current)
             case (_, .unavailable(let error)?): failures.append((stream, error))
-            case (.progress, .revision(let current, _, _)?):
+            case (.progress, .revision(let current, _, _, _)?):
                 if streams[stream]?.awaitedProgress == nil { awaitingProgress.append(stream) }
                 streams[stream]?.awaitedProgress = current
                 notifyAwaitedProgress()
-            case (.cancel(let id), .revision(let current, _, _)?): cancel(id, on: stream, current)
+            case (.cancel(let id), .revision(let current, _, _, _)?): cancel(id, on: stream, current)
             case (.cancel(let id), _): cancel(id, on: stream, log.last)
             case (.progress, _), (.create, nil): break
             }
@@ -88,10 +88,11 @@ extension WatchHub {
             return refuse(stream, "etcdserver: mvcc: required revision has been compacted", current)
         }
         if description.subject.range.isEmpty { return refuse(stream, "mvcc: watcher range is empty", current) }
-        guard description.id == 0 || streams[stream]?.isFree(description.id) ?? false else {
+        guard description.id == 0 || streams[stream]?.watchers[description.id] == nil else {
             return refuse(stream, "mvcc: duplicate watch ID provided on the WatchStream", current)
         }
         guard let id = description.id != 0 ? description.id : streams[stream]?.makeID() else { return }
+        streams[stream]?.compacted.remove(id)
         if !limits.has(.eventsBeforeCreated) { confirm(id, on: stream, current) }
         if description.startRevision > 0, description.startRevision < compacted {
             return sendCompacted(id, on: stream, compacted)
@@ -145,8 +146,8 @@ extension WatchHub {
         leaveIfUnwatched()
     }
 
-    /// Tells the client that the history for its watch has been compacted. The watch ID stays in use until the client
-    /// cancels it.
+    /// Tells the client that the history for its watch has been compacted. The client may then cancel the watch, or
+    /// create another one with its ID.
     mutating func sendCompacted(_ id: Int64, on stream: Int, _ compacted: Int64) {
         streams[stream]?.compacted.insert(id)
         respond(on: stream) { header, out in

@@ -95,7 +95,7 @@ struct WatchStream: Sendable {
     var heldRequests: ArraySlice<WatchRequest> = []
     /// The index in `WatchHub.watchers` of each watch of this stream, keyed by watch ID.
     var watchers: [Int64: Int] = [:]
-    /// IDs of watches that ended because of a compaction and that the client has not cancelled yet.
+    /// IDs of watches that ended because of a compaction and that the client has neither cancelled nor used again.
     var compacted: Set<Int64> = []
     /// The watches that are paused until this stream's pending output has been sent. While there are tenants,
     /// watches that are behind also wait here for the stream's turn.
@@ -135,11 +135,9 @@ struct WatchStream: Sendable {
     var longResponse: LongResponse? { unfinished?.response }
     var hasOutput: Bool { !messages.isEmpty }
 
-    func isFree(_ id: Int64) -> Bool { watchers[id] == nil && !compacted.contains(id) }
-
-    /// Returns an unused watch ID.
+    /// Returns an unused watch ID. It is none of `compacted`, because the client may be about to cancel those.
     mutating func makeID() -> Int64 {
-        while !isFree(nextID) { nextID += 1 }
+        while watchers[nextID] != nil || compacted.contains(nextID) { nextID += 1 }
         defer { nextID += 1 }
         return nextID
     }

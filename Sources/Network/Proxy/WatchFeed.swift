@@ -254,7 +254,7 @@ final class WatchFeed {
             if let revision, watcher.next >= revision {
                 all.attach(watcher)
             } else {
-                watcher.stream.cancel(watcher.id, as: cause)
+                watcher.stream.end(watcher.id, as: cause)
             }
         }
     }

@@ -10,6 +10,8 @@ final class WatchStream: ProxiedCall {
     /// When this many bytes are unsent, the stream's watchers pause until the whole backlog has been written.
     private static let backlogLimit: Int = 8 << 20
     private static let watcherLimit: Int = 100_000
+    /// Counting does not reach the watch IDs from this one on, so `nextID` need not skip them, and cannot overflow.
+    private static let unreachableID: Int64 = 1 << 62
 
     let downstream: Downstream
     private let feeds: WatchFeeds
@@ -163,9 +165,16 @@ final class WatchStream: ProxiedCall {
             }.bytes)
     }
 
+    /// Ends a watch that its client has not cancelled. The client may use the ID again. The proxy does not assign it to
+    /// another watch, because the client may be about to cancel it.
+    func end(_ id: Int64, as cause: Etcdserverpb_WatchResponse) {
+        if id < Self.unreachableID { nextID = max(nextID, id + 1) }
+        cancel(id, as: cause)
+    }
+
     /// Removes a watcher, and tells the client that the watch is cancelled.
     /// - Parameter cause: the member's response if the member has cancelled the watch, otherwise an empty response.
-    func cancel(_ id: Int64, as cause: Etcdserverpb_WatchResponse) {
+    private func cancel(_ id: Int64, as cause: Etcdserverpb_WatchResponse) {
         guard let watcher = watchers.removeValue(forKey: id) else { return }
         watcher.detach()
         var response: Etcdserverpb_WatchResponse = cause

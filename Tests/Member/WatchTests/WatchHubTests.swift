@@ -209,19 +209,17 @@ extension Etcdserverpb_WatchResponse {
             ])
     }
 
-    /// The client cancels a watch that a compaction has ended as any other; until then its ID is taken.
-    @Test func compactedWatchesKeepTheirIDs() throws {
+    /// The client may cancel a watch that a compaction has ended, or use its ID again at once.
+    @Test func compactedWatchesFreeTheirIDs() throws {
         let watches = try TestWatches()
         for i in 0..<5 { try watches.store.put("k", "\(i)") }
         try watches.store.compact(4)
         let stream = watches.hub.open()
-        for request in [watch("k", from: 2, id: 5), watch("k", id: 5)] { watches.hub.receive(request, on: stream) }
-        try watches.settle()
-        #expect(
-            watches.take(stream).map(\.text) == [
-                "5@6 created", "5@0 canceled compacted 4",
-                "-1@6 created canceled mvcc: duplicate watch ID provided on the WatchStream",
-            ])
+        for _ in 0..<2 {
+            watches.hub.receive(watch("k", from: 2, id: 5), on: stream)
+            try watches.settle()
+            #expect(watches.take(stream).map(\.text) == ["5@6 created", "5@0 canceled compacted 4"])
+        }
         // Nothing is published now.
         try watches.store.put("k", "5")
         for request in [.cancel(5), .cancel(5), watch("k", id: 5)] { watches.hub.receive(request, on: stream) }

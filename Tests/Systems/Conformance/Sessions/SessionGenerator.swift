@@ -18,6 +18,8 @@ struct SessionGenerator {
     private var planned = [Self.plan(.open(stream: 0))]
     /// The IDs of the watches of each open stream.
     private var watches: [Int: [Int64]] = [:]
+    /// The IDs of the watches of each stream that a compaction has ended, and that the client has not cancelled.
+    private var compacted: [Int: Set<Int64>] = [:]
     /// Streams on which a watch has had the ID −1.
     private var hadMinusOne: Set<Int> = []
     /// The last watch ID that was used only once.
@@ -66,6 +68,9 @@ struct SessionGenerator {
                     watches[number, default: []].append(response.watchID)
                 } else if response.compactRevision == 0 {
                     watches[number]?.removeAll { $0 == response.watchID }
+                    compacted[number]?.remove(response.watchID)
+                } else {
+                    compacted[number, default: []].insert(response.watchID)
                 }
             }
         }
@@ -76,6 +81,7 @@ struct SessionGenerator {
         case (.open(let number), _): watches[number] = watches[number] ?? []
         case (.close(let number), _):
             watches[number] = nil
+            compacted[number] = nil
             hadMinusOne.remove(number)
         case (.call(.kv(.compact(let request))), .kv(.compact)?): requests.compacted = request.revision
         case (.call(.kv(.leaseGrant(let request))), .kv(.leaseGrant)?):
@@ -189,7 +195,9 @@ struct SessionGenerator {
             uniqueID += 1
             request.watchID = uniqueID
         } else if random.chance(1, in: 4) {
-            request.watchID = Int64(random.next(below: 7))
+            // Unlike etcd, Martlet accepts the ID of a watch that a compaction has ended.
+            let id = Int64(random.next(below: 7))
+            if compacted[stream]?.contains(id) != true { request.watchID = id }
         } else if random.chance(1, in: 20), hadMinusOne.insert(stream).inserted {
             // Only once, because etcd 3.5 can deliver events of the first such watch to the second.
             request.watchID = -1

@@ -132,7 +132,7 @@ package final class AuditRecorder {
 
     // MARK: Keys
 
-    /// Appends the `keys` list of a key-value request.
+    /// Appends the `keys` list of a request that reads, overwrites or deletes keys.
     /// - Parameter response: the response, or nil if the call failed.
     private func appendKeys(_ method: Method, _ request: WireFields, _ response: WireFields?, withReads: Bool) {
         switch method {
@@ -140,10 +140,24 @@ package final class AuditRecorder {
         case .put: append(.put, request, response, withReads: withReads)
         case .deleteRange: append(.delete, request, response, withReads: withReads)
         case .txn: append(.txn, request, response, withReads: withReads)
+        case .unlock: return appendOnlyKey(#","keys":[{"op":"delete","key":"#, request[1])
+        case .resign: return appendOnlyKey(#","keys":[{"op":"delete","key":"#, request[1][2])
+        case .proclaim: return appendOnlyKey(#","keys":[{"op":"put","key":"#, request[1][2])
+        case .leaseRevoke:
+            // Neither the request nor the response names the lease's keys, so the lease stands for them.
+            line.append(literal: #","keys":[{"op":"delete""#)
+            append(#","lease":"#, id: request.number(1))
+            return line.append(literal: "}]")
         default: return
         }
         if keys > 0 { line.append(UInt8(ascii: "]")) }
         if omitted > 0 { append(#","omitted_keys":"#, UInt64(omitted)) }
+    }
+
+    /// Appends a `keys` list with one key. `label` is the text before that key.
+    private func appendOnlyKey(_ label: StaticString, _ key: WireFields) {
+        append(label, key)
+        line.append(literal: "}]")
     }
 
     private func append(

@@ -138,17 +138,18 @@ package struct BackupRestore {
         UInt64(RevisionBump.start(above: max(known, revision)) - revision)
     }
 
-    /// Returns the keys in a range as they were at the chosen revision or time, in the form of `DatabaseFile.entries`.
-    /// To read them, it restores the backup into a temporary directory.
-    package func entries(from key: [UInt8], to end: [UInt8], warn: (String) -> Void, progress: Progress) throws -> (
-        Point, [Mvccpb_KeyValue]
-    ) {
+    /// Returns the keys of each range as they were at the chosen revision or time, in the form of
+    /// `DatabaseFile.entries`. To read them, it restores the backup into a temporary directory.
+    package func entries(
+        in ranges: [(key: [UInt8], end: [UInt8])], warn: (String) -> Void, progress: Progress
+    ) throws -> (Point, [[Mvccpb_KeyValue]]) {
         let choice: RestoreChoice = try choose(warn).choice
         let directory: String = FileManager.default.temporaryDirectory.path + "/martlet-\(UUID())"
         try LinuxDisk().createDirectory(directory)
         defer { try? LinuxDisk().removeTree(directory) }
         let point: Point = try fill(directory + "/db", choice, warn, progress)
-        return (point, try DatabaseFile(directory + "/db", lockTimeout: .zero).entries(from: key, to: end))
+        let file: DatabaseFile = DatabaseFile(directory + "/db", lockTimeout: .zero)
+        return (point, try ranges.map { try file.entries(from: $0.key, to: $0.end) })
     }
 
     /// Runs a trial restore of the newest state from this snapshot and no other, and checks every page of the result.

@@ -23,6 +23,9 @@ package struct Undo: Sendable {
         case deletedAgain = "deleted_again"
         /// The key's lease has ended, so the key would have expired by now.
         case leaseGone = "lease_gone"
+        /// The ID of the key's lease is now that of a lease with another tenant's keys. The key is treated like one
+        /// whose lease has ended.
+        case foreignLease = "foreign_lease"
         /// The key exists in the cluster but not in the backup. It is left alone.
         case notInBackup = "not_in_backup"
         /// The value fits into a put, but not into a transaction.
@@ -45,6 +48,8 @@ package struct Undo: Sendable {
         fileprivate var expected: Int64
         fileprivate var value: Data = Data()
         fileprivate var lease: Int64 = 0
+        /// Whether the key has `lease` already.
+        fileprivate var isAttached: Bool = false
         /// Whether restoring the key adds to the size of the live keys and values.
         fileprivate var grows: Bool = false
 
@@ -88,6 +93,9 @@ package struct Undo: Sendable {
     /// The undo's key range, and the revision up to which it has been searched for keys that were deleted again later.
     /// It is nil if no such search is wanted.
     private var searched: (keys: KeyRange, revision: Int64)?
+    /// The owners of the keys in the state that the undo goes back to. It is nil if the operator has confirmed that
+    /// keys may pass from one tenant to another.
+    private var formerOwners: KeyOwners?
     /// The number of keys per transaction. It starts at the default of `--max-txn-ops`, and shrinks when the cluster
     /// refuses that many.
     private var batch: Int = 128
@@ -100,10 +108,12 @@ package struct Undo: Sendable {
     ///   - dropsLeases: whether a key whose lease is gone is restored without one.
     ///   - restoresDeletedAgain: whether a key is restored even if it was created and deleted again since.
     ///   - changesTenants: whether the definitions of tenants are reverted like other keys.
+    ///   - crossesTenants: whether keys are reverted even if they were another tenant's before `revision`.
     ///   - earlierDeletions: the deletions by earlier undos, which look like deliberate deletions in the history.
     package init(
         of revision: Int64, in keys: KeyRange, dropsLeases: Bool, restoresDeletedAgain: Bool = false,
-        changesTenants: Bool = false, earlierDeletions: [Deletion] = [], at client: EtcdClient
+        changesTenants: Bool = false, crossesTenants: Bool = false, earlierDeletions: [Deletion] = [],
+        at client: EtcdClient
     ) async throws {
         self.client = client
         self.earlierDeletions = Dictionary(grouping: earlierDeletions, by: \.keyChecksum)
@@ -123,10 +133,13 @@ package struct Undo: Sendable {
             // `revision` itself may have hidden that revision's deletions from the watch.
             _ = try await client.range(keys.bounds(), at: revision - 1) { $0.countOnly = true }
             keepLastOfEachKey()
-            try await plan(revision, current, dropsLeases: dropsLeases)
+            if !crossesTenants { formerOwners = try await KeyOwners.read(at: revision - 1, from: client) }
+            let owners: KeyOwners = try await KeyOwners.read(from: client)
+            try await plan(revision, current, owners, dropsLeases: dropsLeases)
             if !changesTenants { leaveTenantDefinitions() }
             if !restoresDeletedAgain { searched = (keys, revision) }
             try await leaveKeysDeletedAgain()
+            try requireSameTenants(as: owners)
         } catch is PastChanges.Compacted {
             throw gone
         } catch let error as ClientError where error.code == .compacted {
@@ -140,21 +153,24 @@ package struct Undo: Sendable {
     ///   - isExact: whether the other keys of the range are deleted. So is the present value of a key whose lease in
     ///     the backup has ended. No lease is granted or revoked, because one may also hold keys outside the range.
     ///   - changesTenants: whether the definitions of tenants are restored like other keys.
+    ///   - formerOwners: the owners of the keys in the backup, or nil if keys may pass from one tenant to another.
     package init(
         restoring entries: [Mvccpb_KeyValue], of keys: (key: Data, end: Data), isExact: Bool = false, dropsLeases: Bool,
-        changesTenants: Bool = false, at client: EtcdClient
+        changesTenants: Bool = false, formerOwners: KeyOwners?, at client: EtcdClient
     ) async throws {
         self.client = client
+        self.formerOwners = formerOwners
         exactRange = isExact ? keys : nil
         steps = entries.map { Step(key: $0.key, expected: 0) }
         var start = 0
-        var isAlive: [Int64: Bool] = [0: true]
+        let owners: KeyOwners = try await KeyOwners.read(from: client)
+        var leases: LeaseReview = LeaseReview(owners, at: client)
         while start < steps.count {
             let indices: Range<Int> = (start..<steps.count).prefix(batch)
             guard let found = try await read(indices, at: 0) else { continue }
             for (index, now) in zip(indices, found) {
                 steps[index].expected = now?.modRevision ?? 0
-                try await decide(index, wanted: entries[index], now: now, &isAlive, dropsLeases: dropsLeases)
+                try await decide(index, wanted: entries[index], now: now, &leases, dropsLeases: dropsLeases)
             }
             start = indices.upperBound
         }
@@ -165,6 +181,22 @@ package struct Undo: Sendable {
         }
         steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
         if !changesTenants { leaveTenantDefinitions() }
+        try requireSameTenants(as: owners)
+    }
+
+    /// Throws if the plan changes a key that was another tenant's in the old state than it is now. A key that was no
+    /// tenant's passes, because a tenant adopts the keys under its prefix. So does a key that is no tenant's now.
+    private func requireSameTenants(as owners: KeyOwners) throws {
+        guard let formerOwners else { return }
+        for step in steps where step.action.isChange {
+            guard let former = formerOwners.owner(of: step.key), let present = owners.owner(of: step.key),
+                !former.isSame(as: present)
+            else { continue }
+            let key: String = String(decoding: step.key, as: UTF8.self).debugDescription
+            throw AdministrationError(
+                "the key \(key) then belonged to \(former.text), but now belongs to \(present.text); to give the "
+                    + "present tenant the former one's data, add --other-tenant")
+        }
     }
 
     /// Lists the cluster's keys in a range, and matches them with the steps, which must be sorted.
@@ -243,9 +275,11 @@ package struct Undo: Sendable {
         steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
     }
 
-    private mutating func plan(_ revision: Int64, _ current: Int64, dropsLeases: Bool) async throws {
+    private mutating func plan(
+        _ revision: Int64, _ current: Int64, _ owners: KeyOwners, dropsLeases: Bool
+    ) async throws {
         var start = 0
-        var isAlive: [Int64: Bool] = [0: true]
+        var leases: LeaseReview = LeaseReview(owners, at: client)
         while start < steps.count {
             let indices: Range<Int> = (start..<steps.count).prefix(batch)
             guard let before = try await read(indices, at: revision - 1),
@@ -258,22 +292,22 @@ package struct Undo: Sendable {
                 if let after, let now, after.value == now.value, after.lease == now.lease {
                     steps[index].expected = now.modRevision
                 }
-                try await decide(index, wanted: before, now: now, &isAlive, dropsLeases: dropsLeases)
+                try await decide(index, wanted: before, now: now, &leases, dropsLeases: dropsLeases)
             }
             start = indices.upperBound
         }
     }
 
     /// Sets the action of one step, given the key's wanted state and its present state.
-    /// - Parameter isAlive: a cache of whether each lease still exists.
     private mutating func decide(
-        _ index: Int, wanted: Mvccpb_KeyValue?, now: Mvccpb_KeyValue?, _ isAlive: inout [Int64: Bool], dropsLeases: Bool
+        _ index: Int, wanted: Mvccpb_KeyValue?, now: Mvccpb_KeyValue?, _ leases: inout LeaseReview, dropsLeases: Bool
     ) async throws {
         let lease: Int64 = wanted?.lease ?? 0
-        if isAlive[lease] == nil { isAlive[lease] = try await exists(lease: lease) }
-        let isLost: Bool = isAlive[lease] == false
+        let obstacle: Action? = try await leases.obstacle(
+            toAttaching: steps[index].key, to: lease, isAttached: now?.lease == lease)
         steps[index].value = wanted?.value ?? Data()
-        steps[index].lease = isLost ? 0 : lease
+        steps[index].lease = obstacle == nil ? lease : 0
+        steps[index].isAttached = now?.lease == steps[index].lease
         steps[index].exists = now != nil
         steps[index].grows = steps[index].value.count > now?.value.count ?? -1
         steps[index].action =
@@ -281,8 +315,8 @@ package struct Undo: Sendable {
                 .unchanged
             } else if now?.modRevision ?? 0 != steps[index].expected {
                 .changedSince
-            } else if isLost, !dropsLeases {
-                isExact && now != nil ? .delete : .leaseGone
+            } else if let obstacle, !dropsLeases {
+                isExact && now != nil ? .delete : obstacle
             } else {
                 wanted == nil ? .delete : .restore
             }
@@ -309,12 +343,6 @@ package struct Undo: Sendable {
             return nil
         }
     }
-
-    private func exists(lease: Int64) async throws -> Bool {
-        let response: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
-            "Lease/LeaseTimeToLive", Etcdserverpb_LeaseTimeToLiveRequest.with { $0.id = lease }, as: .retryable)
-        return response.ttl >= 0
-    }
 }
 
 extension Undo {
@@ -325,6 +353,7 @@ extension Undo {
         // The operator may have taken long to confirm the undo, so search again for keys that were deleted meanwhile.
         // If those revisions have been compacted, the undo goes ahead as planned.
         do { try await leaveKeysDeletedAgain() } catch is PastChanges.Compacted {}
+        try await checkTenantsAgain()
         let changes: [Int] = steps.indices.filter { steps[$0].action.isChange }
         guard let exactRange else { return try await commitInBatches(changes, isWaiting) }
         // A tenant at its limit may only delete and shrink, and a transaction's deletes make no room for its puts.
@@ -334,6 +363,21 @@ extension Undo {
         try await commitInBatches(restores.filter { !steps[$0].grows }, isWaiting)
         try await commitInBatches(restores.filter { steps[$0].grows }, isWaiting)
         try await noteOtherWrites(in: exactRange, deletes: Set(deletes))
+    }
+
+    /// Repeats the plan's checks of tenants and their leases, which may have changed while the operator was asked.
+    private mutating func checkTenantsAgain() async throws {
+        guard steps.contains(where: \.action.isChange) else { return }
+        let owners: KeyOwners = try await KeyOwners.read(from: client)
+        if owners.hasNoTenants { return }
+        try requireSameTenants(as: owners)
+        var leases: LeaseReview = LeaseReview(owners, at: client)
+        for index in steps.indices where steps[index].action == .restore {
+            let step: Step = steps[index]
+            let obstacle: Action? = try await leases.obstacle(
+                toAttaching: step.key, to: step.lease, isAttached: step.isAttached)
+            if let obstacle { steps[index].action = obstacle }
+        }
     }
 
     /// Marks the keys that others have written since the plan was made, because the range is then not what it was.

@@ -183,11 +183,11 @@ import Testing
             let marks = Set(store.list().filter { $0.contains("/mark-") })
             var (restore, warnings) = (BackupRestore(BackupLocation(store)), [String]())
             restore.target = .revision(2)
-            let (point, entries) = try restore.entries(from: [0], to: [0], warn: { warnings.append($0) }) { _, total in
+            let (point, entries) = try restore.entries(in: [([0], [0])], warn: { warnings.append($0) }) { _, total in
                 // The one change has been replayed. The check of the users, which comes before, needs the marks too.
                 if total == 1 { store.contents.withLock { $0.failing = marks } }
             }
-            #expect(entries.count == 1 && point.unknownLeases.count == 1)
+            #expect(entries.map(\.count) == [1] && point.unknownLeases.count == 1)
             #expect(warnings.contains { $0.contains("later snapshots cannot be read") })
         }
     }

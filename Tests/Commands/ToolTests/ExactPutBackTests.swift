@@ -21,7 +21,8 @@ import Testing
             }
         }
         return try await Undo(
-            restoring: entries, of: KeyRange.prefix("/ci/").bounds(), isExact: true, dropsLeases: false, at: client)
+            restoring: entries, of: KeyRange.prefix("/ci/").bounds(), isExact: true, dropsLeases: false,
+            formerOwners: nil, at: client)
     }
 
     @Test(arguments: RunningMember.kinds) func makesThePrefixWhatItWasAndTouchesNothingElse(kind: String) async throws {

@@ -8,6 +8,7 @@ internal import MartletClient
 internal import MartletCommandSupport
 internal import MartletEtcdProto
 internal import MartletOperations
+internal import MartletTenancy
 internal import SwiftProtobuf
 
 struct BackupGet: ClientCommand {
@@ -31,30 +32,35 @@ struct BackupGet: ClientCommand {
     @Flag(help: "Prints no keys.") var printValueOnly: Bool = false
     @Flag(help: "Gives the cluster's keys these values and leases.") var putBack: Bool = false
     @Flag(help: "With --prefix and --put-back, also deletes the keys that came later.") var exact: Bool = false
+    @Flag(help: "With --put-back, confirms a backup of another cluster ID, as from before a restore.")
+    var otherCluster: Bool = false
     @OptionGroup var options: PutBackOptions
 
     func run(_ session: Session) async throws {
         try operands.require(2...3, "backup get takes a directory or URL, a key, and perhaps the end of a range")
         let (key, end): (Data, Data) = try bounds(operands.dropFirst(), prefix: prefix, fromKey: fromKey)
         guard !key.isEmpty else { throw CommandFailure(.arguments, "the key is empty; with --prefix that is all keys") }
-        guard putBack ? !keysOnly && !printValueOnly : !exact && !options.isAnySet else {
+        guard putBack ? !keysOnly && !printValueOnly : !exact && !otherCluster && !options.isAnySet else {
             throw CommandFailure(.arguments, "some of these flags are for printing, and some for --put-back")
         }
         guard prefix || !exact else { throw CommandFailure(.arguments, "--exact needs --prefix") }
         if putBack { try session.requireFormat(.simple, .json) }
         if exact { try await session.requireAtMostOneTenant(under: operands[1].bytes) }
         let location: BackupLocation = try keys.location(String(decoding: operands[0].bytes, as: UTF8.self))
+        var ranges: [(key: [UInt8], end: [UInt8])] = [(Array(key), Array(end))]
+        let comparesTenants: Bool = putBack && !options.otherTenant
+        if comparesTenants { ranges.append((Tenant.definitionsPrefix, Tenant.definitionsEnd)) }
         // Turn signals into a cancellation, so that the temporary database is removed from TMPDIR.
-        let (point, entries): (BackupRestore.Point, [Mvccpb_KeyValue]) = try await untilSignal {
+        let (point, found): (BackupRestore.Point, [[Mvccpb_KeyValue]]) = try await untilSignal { [ranges] in
             var source: BackupRestore = try target.source(at: location)
             source.acceptsOlderUsers = true
             source.interrupt = { if Task.isCancelled { throw CommandFailure(.interrupted, "interrupted") } }
             return try target.run("reading") {
-                try source.entries(
-                    from: Array(key), to: Array(end), warn: { Terminal.note("warning: \($0)") }, progress: $0)
+                try source.entries(in: ranges, warn: { Terminal.note("warning: \($0)") }, progress: $0)
             }
         }
         restoreSignals()
+        let entries: [Mvccpb_KeyValue] = found[0]
         let state: String = "revision \(point.revision) of \(RFC3339.text(milliseconds: point.time))"
         guard putBack else {
             Terminal.note("The backup's \(state) has \(counted(entries.count, "such key")).")
@@ -65,12 +71,28 @@ struct BackupGet: ClientCommand {
             if keysOnly { for index in entries.indices { range.kvs[index].value = Data() } }
             return try session.printer.show(range, withKeys: !printValueOnly)
         }
+        if !otherCluster { try await requireCluster(point.clusterID, readingAt: key, session) }
         guard exact || !entries.isEmpty else { throw CommandFailure(.failed, "the backup's \(state) has no such key") }
         let plan: Undo = try await Undo(
             restoring: entries, of: (key, end), isExact: exact, dropsLeases: options.withoutLease,
-            changesTenants: options.tenantDefinitions, at: session.client)
+            changesTenants: options.tenantDefinitions,
+            formerOwners: comparesTenants ? KeyOwners(definitions: found[1]) : nil, at: session.client)
         try await options.carryOut(
             plan, of: point.revision, title: "The backup's \(state) has \(counted(entries.count, "such key")).",
             question: "Put them back?", whenFull: "free space", session)
+    }
+
+    /// Throws unless the cluster has the ID that the backup has recorded.
+    /// - Parameters:
+    ///   - recorded: the ID, or 0 if the backup has none.
+    ///   - key: a key that the user may read.
+    private func requireCluster(_ recorded: UInt64, readingAt key: Data, _ session: Session) async throws {
+        let present: UInt64 = try await session.client.range((key, Data())) { $0.countOnly = true }.header.clusterID
+        guard recorded != present else { return }
+        let origin: String = recorded == 0 ? "an unknown cluster" : "the cluster \(String(recorded, radix: 16))"
+        throw CommandFailure(
+            .failed,
+            "the backup is of \(origin), but this is the cluster \(String(present, radix: 16)); if that is intended, "
+                + "as after a restore, which gives a cluster a new ID, add --other-cluster")
     }
 }

@@ -86,7 +86,7 @@ struct UndoRevision: ClientCommand {
             undo = try await Undo(
                 of: revision, in: .prefix(ByteString(bytes: prefix.bytes)), dropsLeases: options.withoutLease,
                 restoresDeletedAgain: deletedAgain, changesTenants: options.tenantDefinitions,
-                earlierDeletions: UndoJournal().deletions, at: try session.client)
+                crossesTenants: options.otherTenant, earlierDeletions: UndoJournal().deletions, at: try session.client)
         } catch let error as ClientError where error.code == .permissionDenied {
             throw CommandFailure(.failed, "\(error)\nName keys that you may read and write with --prefix.")
         }

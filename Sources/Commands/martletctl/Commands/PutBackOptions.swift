@@ -17,10 +17,11 @@ struct PutBackOptions: ParsableArguments {
     @Flag(help: "Restores keys whose lease has ended. They never expire then: use it for no lock.") var withoutLease:
         Bool = false
     @Flag(help: "Also changes the definitions of tenants.") var tenantDefinitions: Bool = false
+    @Flag(help: "Confirms that keys which were another tenant's go to the present one.") var otherTenant: Bool = false
     @Flag(help: "Shows the plan, and changes nothing.") var dryRun: Bool = false
     @Flag(help: "Does not ask.") var yes: Bool = false
 
-    var isAnySet: Bool { withoutLease || tenantDefinitions || dryRun || yes }
+    var isAnySet: Bool { withoutLease || tenantDefinitions || otherTenant || dryRun || yes }
 
     /// Shows the plan, asks for confirmation, applies it and prints the result.
     /// - Parameter whenFull: the advice to print if the store is full, besides raising its quota.
@@ -94,6 +95,7 @@ struct PutBackOptions: ParsableArguments {
         case .changedSince: "  leave    \(key) (it has changed since)"
         case .deletedAgain: "  leave    \(key) (it was deleted again; to restore it anyway, add --deleted-again)"
         case .leaseGone: "  leave    \(key) (its lease has ended)"
+        case .foreignLease: "  leave    \(key) (its lease now holds keys of another tenant)"
         case .notInBackup: "  leave    \(key) (it is not in the backup)"
         case .tenantDefinition: "  leave    \(key) (it defines a tenant; to change it, add --tenant-definitions)"
         case .tooLarge: "  leave    \(key) (too large for a transaction; use get --rev and put)"

@@ -49,6 +49,15 @@ package struct TenantSurvey: Sendable {
         report = Self.sum(reports.sorted { $0.revision > $1.revision }.map(\.report))
     }
 
+    /// Returns the tenants that the user may see, according to the member that `client` reaches.
+    static func visibleTenants(at client: EtcdClient) async throws -> [Tenant] {
+        switch try await ask(client, expecting: nil) {
+        case .report(let report, _): return report.tenants.map(\.tenant)
+        case .knowsNoTenants: return []
+        case .failure(let text): throw AdministrationError("the member gave no report on tenants: \(text)")
+        }
+    }
+
     private static func ask(_ member: Member, _ settings: EtcdClient.Configuration) async -> Answer {
         guard !member.clientURLs.isEmpty else { return .failure("it has not started") }
         var settings: EtcdClient.Configuration = settings
@@ -109,7 +118,7 @@ extension TenantReport.Usage {
 
 extension ClientError {
     /// Whether the member lacks the method for reports, as etcd does, or this report, as Martlet up to 0.5.0 does.
-    fileprivate var isAboutUnknownReport: Bool {
+    var isAboutUnknownReport: Bool {
         answer == .anyUnknownService || answer == .anyUnknownMethod || message == "martlet: no such endpoint"
     }
 }

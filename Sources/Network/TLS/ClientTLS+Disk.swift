@@ -8,12 +8,13 @@ extension ClientTLS {
     package convenience init(
         _ settings: TLSSettings, offering protocols: [String] = [], disk: any Disk,
         system: SystemAuthorities? = nil, revokingAs listener: ServerTLS? = nil, logger: Logger,
+        willPresent: (@Sendable (CertificateNames) -> Void)? = nil,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try self.init(
             settings, offering: protocols, files: TLSFileSource(disk), system: system,
             revoked: listener?.check?.revoked,
-            logger: logger, now: now)
+            logger: logger, willPresent: willPresent, now: now)
     }
 }
 

@@ -23,7 +23,7 @@ package final class ServerTLS: Sendable {
     /// The checks of a client's certificate that follow the chain verification, such as allowed names and revocation.
     /// It is nil if clients are not verified.
     let check: CertificateCheck?
-    private let verifier: Reloading<ChainVerifier>?
+    let verifier: Reloading<ChainVerifier>?
     /// Whether the handshake sends the names of the trusted authorities, by which a client with several certificates
     /// chooses one. As in Go, the names of the system's authorities are not sent.
     private let namesAuthorities: Bool
@@ -83,7 +83,9 @@ package final class ServerTLS: Sendable {
                 : try Reloading(.revocationList, [settings.revocationListFile], disk: disk, logger: logger) {
                     () throws(TLSSetupError) in try files.revocationList()
                 }
-            check = CertificateCheck(settings, revoked: list, names: settings.checksClientAddress ? names : nil)
+            check = CertificateCheck(
+                settings, revoked: list.map { RevocationWatch($0, logger: logger) },
+                names: settings.checksClientAddress ? names : nil)
         } else {
             check = nil
         }
@@ -93,11 +95,10 @@ package final class ServerTLS: Sendable {
     /// after the peer has passed the checks.
     package func install(on channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
-        guard var check, let verifier = verifier?.latest() else {
+        guard let check, let verifier = verifier?.latest() else {
             try pipeline.addHandler(NIOSSLServerHandler(context: prepared.latest().context))
             return try pipeline.addHandler(HandshakeGuard(side: side, check: nil, logger: logger))
         }
-        check.authorities = verifier.authorities
         let prepared: PreparedContext = try context(naming: verifier.authorities)
         // Prevent TLS session resumption, which skips verification although a certificate may have expired or been
         // revoked since. Sessions are stored in the TLS context, so a client that offers one gets a new, empty context.
@@ -135,7 +136,7 @@ package final class ServerTLS: Sendable {
 
     /// Returns the reload status of the TLS files, and begins to reload the files that have changed.
     package func reload() -> [ReloadStatus] {
-        [prepared.status(), verifier?.status(), check?.revoked?.status()].compactMap { $0 }
+        [prepared.status(), verifier?.status(), check?.revoked?.list.status()].compactMap { $0 }
     }
 
     /// Whether clients need a certificate issued by a trusted authority.
@@ -157,11 +158,11 @@ package enum TLSPeer {
 
     /// Returns the common name in the client's verified certificate, which is empty if the certificate has none.
     /// Returns nil if there is no certificate or no TLS.
-    package static func commonName(of channel: any Channel) -> String? {
+    package static func commonName(of channel: any Channel) -> String? { names(of: channel)?.commonName }
+
+    /// Returns the names in the client's verified certificate, or nil if there is no certificate or no TLS.
+    package static func names(of channel: any Channel) -> CertificateNames? {
         let handler = try? channel.pipeline.syncOperations.handler(type: NIOSSLServerHandler.self)
-        guard let certificate = handler?.peerCertificate, let names = try? CertificateNames(certificate) else {
-            return nil
-        }
-        return names.commonName
+        return handler?.peerCertificate.flatMap { try? CertificateNames($0) }
     }
 }

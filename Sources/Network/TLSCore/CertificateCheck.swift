@@ -1,17 +1,13 @@
-internal import Base
 package import MartletPOSIX
 package import NIOCore
-package import NIOSSL
+internal import NIOSSL
 
 /// Applies etcd's further rules to a peer's certificate after its chain has been verified: allowed names, revocation,
 /// and whether the certificate matches the peer's host.
 package struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
-    package let revoked: Reloading<RevocationList>?
-    /// The trusted certificate authorities. They are never treated as revoked, because the serial numbers in a
-    /// revocation list refer only to the certificates that these authorities have issued.
-    package var authorities: [NIOSSLCertificate] = []
+    package let revoked: RevocationWatch?
     /// The DNS resolver for matching a certificate to the peer's address, or nil if the two need not match.
     private let names: NameService?
     /// The name or address for which the certificate must be valid, or nil to accept any. NIOSSL's host check is not
@@ -19,7 +15,7 @@ package struct CertificateCheck: Sendable {
     /// dialled.
     var host: String?
 
-    package init(_ settings: TLSSettings, revoked: Reloading<RevocationList>?, names: NameService?) {
+    package init(_ settings: TLSSettings, revoked: RevocationWatch?, names: NameService?) {
         commonNames = settings.allowedCommonNames
         hostNames = settings.allowedHostNames
         self.revoked = revoked
@@ -27,21 +23,20 @@ package struct CertificateCheck: Sendable {
     }
 
     /// Runs all checks on the peer's certificate.
-    /// - Parameter chain: the certificates that the peer has sent.
+    /// - Parameter chain: the verification of the certificates that the peer has sent, or nil if there was none.
     /// - Returns: a future that fails with the reason if the certificate is refused.
-    func run(
-        _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], from address: SocketAddress?,
-        on eventLoop: any EventLoop
-    ) -> EventLoopFuture<Void> {
-        guard let revoked else { return run(certificate, chain, against: nil, from: address, on: eventLoop) }
-        return revoked.current(on: eventLoop).flatMap {
-            run(certificate, chain, against: $0, from: address, on: eventLoop)
-        }
+    func run(_ certificate: NIOSSLCertificate, _ chain: VerifiedChain?, of channel: any Channel) -> EventLoopFuture<
+        Void
+    > {
+        let address: SocketAddress? = channel.remoteAddress
+        let eventLoop: any EventLoop = channel.eventLoop
+        guard let revoked else { return checkNames(in: certificate, from: address, on: eventLoop) }
+        return revoked.admit(channel, showing: chain?.certificates ?? [certificate], verifiedBy: chain?.verifier)
+            .flatMap { checkNames(in: certificate, from: address, on: eventLoop) }
     }
 
-    private func run(
-        _ certificate: NIOSSLCertificate, _ chain: [NIOSSLCertificate], against list: RevocationList?,
-        from address: SocketAddress?, on eventLoop: any EventLoop
+    private func checkNames(
+        in certificate: NIOSSLCertificate, from address: SocketAddress?, on eventLoop: any EventLoop
     ) -> EventLoopFuture<Void> {
         do {
             let found = try CertificateNames(certificate)
@@ -52,10 +47,6 @@ package struct CertificateCheck: Sendable {
                         : "x509: certificate is valid for \(found.hosts.joined(separator: ", ")), not \(host)")
             }
             guard allows(found) else { throw TLSHandshakeError("client certificate authentication failed") }
-            for shown in [certificate] + chain.filter({ !authorities.contains($0) })
-            where list?.contains(serial: shown.serialNumber) == true {
-                throw TLSHandshakeError("transport: certificate serial \(Hexadecimal.text(shown.serialNumber)) revoked")
-            }
             guard let names, let host = address?.ipAddress.flatMap(CertificateNames.address), !found.isValidEverywhere
             else {
                 return eventLoop.makeSucceededVoidFuture()

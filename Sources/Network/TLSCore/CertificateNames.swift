@@ -1,10 +1,11 @@
+internal import Base
 internal import NIOCore
 package import NIOSSL
 internal import SwiftASN1
 
 /// The common name and the alternative names of a certificate (RFC 5280 sections 4.1.2.6 and 4.2.1.6), for matching it
 /// against hosts and users.
-package struct CertificateNames: Equatable {
+package struct CertificateNames: Equatable, Sendable {
     /// The subject's common name, or empty if it has none. If there are several, this is the last one, as in Go.
     package var commonName = ""
     package var dnsNames: [String] = []
@@ -56,6 +57,15 @@ package struct CertificateNames: Equatable {
             let pattern = Self.labels(pattern)
             guard pattern.count == name.count, pattern.dropFirst() == name.dropFirst() else { return false }
             return pattern[0] == name[0] || (pattern[0] == "*" && name.count > 1)
+        }
+    }
+
+    /// Returns whether the certificate is valid for the host of one of these URLs.
+    package func match(oneOf urls: some Sequence<String>) -> Bool {
+        urls.contains { text in
+            guard let url = try? ServerURL(text), !url.isUnixSocket else { return false }
+            // A certificate cannot name the zone of an IPv6 address.
+            return match(String(url.host.prefix { $0 != "%" }))
         }
     }
 

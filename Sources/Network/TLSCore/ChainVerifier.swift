@@ -41,6 +41,20 @@ package struct ChainVerifier: Sendable {
         self.now = now
     }
 
+    /// Returns the trusted authorities that have this encoded subject.
+    func authorities(named subject: ArraySlice<UInt8>) -> [X509Certificate] { trusted[subject] ?? [] }
+
+    /// Returns whether no certificate can pass both this verifier and `other`, as far as their authorities tell. It is
+    /// false if either trusts an intermediate authority without its issuer, because that may descend from an authority
+    /// of the other.
+    package func isSeparate(from other: ChainVerifier) -> Bool {
+        hasAllIssuers && other.hasAllIssuers && keys.isDisjoint(with: other.keys)
+    }
+
+    private var hasAllIssuers: Bool { trusted.values.joined().allSatisfy { trusted[$0.issuer] != nil } }
+
+    private var keys: Set<ArraySlice<UInt8>> { Set(trusted.values.joined().map(\.key.encoded)) }
+
     private struct Search {
         let shown: [X509Certificate]
         let time: Int

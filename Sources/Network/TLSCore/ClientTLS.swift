@@ -24,10 +24,12 @@ package final class ClientTLS: Sendable {
     ///     connection.
     ///   - protocols: the protocols offered by ALPN.
     ///   - system: the system's authorities, or nil to read them from the usual places.
+    ///   - willPresent: receives the names in each certificate that the client has loaded, before it is presented.
     /// - Throws: when the settings or the files cannot be used.
     package init(
         _ settings: TLSSettings, offering protocols: [String] = [], files disk: TLSFileSource,
-        system: SystemAuthorities? = nil, revoked: Reloading<RevocationList>? = nil, logger: Logger,
+        system: SystemAuthorities? = nil, revoked: RevocationWatch? = nil, logger: Logger,
+        willPresent: (@Sendable (CertificateNames) -> Void)? = nil,
         now: @escaping @Sendable () -> Int = certificateTime
     ) throws(TLSSetupError) {
         try settings.validate()
@@ -50,6 +52,7 @@ package final class ClientTLS: Sendable {
                     let pair = try files.clientKeyPair()
                     configuration.certificateChain = pair.chain.map { .certificate($0) }
                     configuration.privateKey = .privateKey(pair.key)
+                    willPresent?((try? CertificateNames(pair.chain[0])) ?? CertificateNames())
                 }
                 if settings.trustsAllServers {
                     configuration.certificateVerification = .none
@@ -91,6 +94,15 @@ package final class ClientTLS: Sendable {
         return [files?.context.status(), files?.verifier?.status()].compactMap { $0 }
     }
 
+    /// The names in the certificate that the next connection will present, or nil if there is none.
+    package var ownNames: CertificateNames? {
+        let files: Loaded? = loaded.withLock { $0 }
+        guard case .certificate(let own)? = files?.context.latest().configuration.certificateChain.first else {
+            return nil
+        }
+        return try? CertificateNames(own)
+    }
+
     /// Returns the server name (SNI) to send for `host`, without a final dot, or nil for an IP address (RFC 6066
     /// section 3). Go's servers abort a handshake whose name ends with a dot.
     package static func serverNameIndication(for host: String) -> String? {
@@ -113,7 +125,6 @@ package final class ClientTLS: Sendable {
         var check = check
         let (context, trusted) = try files()
         let verifier: ChainVerifier? = trusted?.latest()
-        check.authorities = verifier?.authorities ?? []
         guard verifiesServers, let verifier else {
             return try pipeline.addHandlers(
                 NIOSSLClientHandler(context: context.latest().context, serverHostname: name),

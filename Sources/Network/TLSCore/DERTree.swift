@@ -32,12 +32,18 @@ struct DERTree: Sendable {
     }
 
     /// Returns the value of the X.509 extension with this identifier. `self` must be the signed part of a certificate
-    /// (`tbsCertificate`).
-    func extensionValue(_ identifier: ASN1ObjectIdentifier) throws -> DERTree? {
+    /// or of a revocation list.
+    /// - Parameter field: the tag of the extensions, which is 3 in a certificate and 0 in a revocation list.
+    func extensionValue(_ identifier: ASN1ObjectIdentifier, inField field: UInt = 3) throws -> DERTree? {
         // Each extension has an identifier, an optional critical flag, and the value.
-        let extensions: [DERTree] = tagged(3)?.children.first?.children ?? []
+        let extensions: [DERTree] = tagged(field)?.children.first?.children ?? []
         let found: DERTree? = extensions.first { $0.children.first?.is(identifier) == true }
         return try found?.children.last.map { try DERTree($0.bytes) }
+    }
+
+    /// Returns the key identifier in the extension `authorityKeyIdentifier`, or nil if there is none that can be read.
+    func authorityKey(inField field: UInt) -> ArraySlice<UInt8>? {
+        (try? extensionValue("2.5.29.35", inField: field))?.tagged(0)?.bytes
     }
 
     /// Returns the first child that has the context-specific tag `number`.

@@ -80,9 +80,7 @@ package final class HandshakeGuard: ChannelDuplexHandler, RemovableChannelHandle
         if let chain, (try? chain.verdict?.get()) == nil { return fail("tls: a session was resumed", context) }
         state = .checking([])
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
-        check.run(
-            certificate, chain?.certificates ?? [], from: context.remoteAddress, on: context.eventLoop
-        ).whenComplete { result in
+        check.run(certificate, chain, of: context.channel).whenComplete { result in
             let (handler, context) = bound.value
             guard case .checking(let waiting) = handler.state else { return }
             switch result {

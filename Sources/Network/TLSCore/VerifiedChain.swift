@@ -4,7 +4,7 @@ package import NIOSSL
 /// Runs `ChainVerifier` for one connection as NIOSSL's verification callback, and keeps the result for
 /// `HandshakeGuard`. It is used only on the connection's event loop.
 package final class VerifiedChain {
-    private let verifier: ChainVerifier
+    let verifier: ChainVerifier
     /// The certificates that the peer has sent, its own certificate first.
     private(set) var certificates: [NIOSSLCertificate] = []
     /// The result of the verification, or nil if it has not run. It never runs for a resumed session.

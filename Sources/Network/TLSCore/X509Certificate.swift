@@ -1,7 +1,5 @@
 internal import Base
-internal import Crypto
 internal import SwiftASN1
-internal import _CryptoExtras
 
 /// A parsed certificate (RFC 5280 section 4), with the fields that `ChainVerifier` needs.
 struct X509Certificate: Sendable {
@@ -28,22 +26,22 @@ struct X509Certificate: Sendable {
     let hasUnknownCriticalExtension: Bool
     /// The extended key usages. An empty list allows any purpose.
     private let purposes: [ASN1ObjectIdentifier]
-    private let body: DERTree
-    private let algorithm: DERTree
-    private let signature: ArraySlice<UInt8>
-    private let key: DERTree
+    /// The identifier of the key that has signed the certificate, or nil if the certificate names none.
+    let authorityKey: ArraySlice<UInt8>?
+    /// The public key, with its algorithm.
+    let key: DERTree
+    private let content: SignedContent
 
     init(_ encoded: [UInt8]) throws {
         self.encoded = encoded
         let parts: [DERTree] = try DERTree(encoded).children
         guard parts.count == 3, parts[2].identifier == .bitString, parts[2].bytes.first == 0 else { throw Malformed() }
-        body = parts[0]
-        algorithm = parts[1]
-        signature = parts[2].bytes.dropFirst()
+        content = try SignedContent(parts)
+        let body: DERTree = parts[0]
         // The signed part of a certificate has five DER sequences: the algorithm, the issuer, the validity, the subject
         // and the key.
         let fields: [DERTree] = body.children.filter { $0.identifier == .sequence }
-        guard fields.count == 5, fields[0].encoded == algorithm.encoded, fields[2].children.count == 2 else {
+        guard fields.count == 5, fields[0].encoded == parts[1].encoded, fields[2].children.count == 2 else {
             throw Malformed()
         }
         issuer = fields[1].encoded
@@ -70,6 +68,7 @@ struct X509Certificate: Sendable {
         guard alternativeNames.allSatisfy({ $0.kind == .address || $0.bytes.allSatisfy { $0 < 0x80 } }) else {
             throw Malformed()
         }
+        authorityKey = body.authorityKey(inField: 3)
         constraints = try body.extensionValue("2.5.29.30").map(NameConstraints.init)
         let hasUnknownConstraint: Bool = constraints?.hasUnknownKind ?? false
         hasUnknownCriticalExtension = critical.contains { name in
@@ -97,70 +96,9 @@ struct X509Certificate: Sendable {
         subject == other.subject && key.encoded == other.key.encoded && alternativeNames == other.alternativeNames
     }
 
-    // MARK: Signatures
+    var hasAcceptedAlgorithm: Bool { content.hasAcceptedAlgorithm }
 
-    private enum Scheme: Equatable {
-        case pkcs1, pss, ecdsa
-    }
-
-    /// The accepted signature algorithms, with the size of their SHA-2 digests in bits. Go refuses SHA-1 and MD5.
-    private static let schemes: [(name: ASN1ObjectIdentifier, scheme: Scheme, bits: Int)] = [
-        ("1.2.840.113549.1.1.11", .pkcs1, 256), ("1.2.840.113549.1.1.12", .pkcs1, 384),
-        ("1.2.840.113549.1.1.13", .pkcs1, 512), ("1.2.840.10045.4.3.2", .ecdsa, 256),
-        ("1.2.840.10045.4.3.3", .ecdsa, 384), ("1.2.840.10045.4.3.4", .ecdsa, 512),
-        // For RSASSA-PSS the digest is a parameter of the algorithm, so these entries are the identifiers of digests.
-        ("2.16.840.1.101.3.4.2.1", .pss, 256), ("2.16.840.1.101.3.4.2.2", .pss, 384),
-        ("2.16.840.1.101.3.4.2.3", .pss, 512),
-    ]
-
-    var hasAcceptedAlgorithm: Bool { isEd25519 || scheme != nil }
-
-    private var isEd25519: Bool { algorithm.children.first?.is("1.3.101.112") ?? false }
-
-    private var scheme: (scheme: Scheme, bits: Int)? {
-        let isPSS: Bool = algorithm.children.first?.is("1.2.840.113549.1.1.10") ?? false
-        let name: DERTree? = (isPSS ? algorithm.children.last?.tagged(0)?.children.first : algorithm)?.children.first
-        return Self.schemes.first { ($0.scheme == .pss) == isPSS && name?.is($0.name) == true }.map { ($1, $2) }
-    }
-
-    func isSigned(by parent: X509Certificate) -> Bool {
-        if isEd25519 {
-            guard parent.key.children.first?.children.first?.is("1.3.101.112") == true,
-                let bytes = parent.key.children.last?.bytes.dropFirst(),
-                let key = try? Curve25519.Signing.PublicKey(rawRepresentation: bytes)
-            else { return false }
-            return key.isValidSignature(signature, for: body.encoded)
-        }
-        guard let (scheme, bits) = scheme else { return false }
-        return switch bits {
-        case 256: isSigned(SHA256.hash(data: body.encoded), scheme, by: parent.key.encoded)
-        case 384: isSigned(SHA384.hash(data: body.encoded), scheme, by: parent.key.encoded)
-        default: isSigned(SHA512.hash(data: body.encoded), scheme, by: parent.key.encoded)
-        }
-    }
-
-    private func isSigned(_ digest: some Digest, _ scheme: Scheme, by key: ArraySlice<UInt8>) -> Bool {
-        guard scheme == .ecdsa else {
-            // Limit the size of an RSA key, because verifying with a huge key from a client would block the event loop.
-            guard key.count < 1100, let key = try? _RSA.Signing.PublicKey(unsafeDERRepresentation: Array(key)) else {
-                return false
-            }
-            return key.isValidSignature(
-                .init(rawRepresentation: signature), for: digest, padding: scheme == .pss ? .PSS : .insecurePKCS1v1_5)
-        }
-        do {
-            if let key = try? P256.Signing.PublicKey(derRepresentation: key) {
-                return key.isValidSignature(try .init(derRepresentation: signature), for: digest)
-            }
-            if let key = try? P384.Signing.PublicKey(derRepresentation: key) {
-                return key.isValidSignature(try .init(derRepresentation: signature), for: digest)
-            }
-            return try P521.Signing.PublicKey(derRepresentation: key)
-                .isValidSignature(.init(derRepresentation: signature), for: digest)
-        } catch {
-            return false
-        }
-    }
+    func isSigned(by parent: X509Certificate) -> Bool { content.isSigned(by: parent) }
 }
 
 extension DERTree {

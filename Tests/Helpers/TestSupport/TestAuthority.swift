@@ -45,15 +45,25 @@ package struct TestAuthority: Sendable {
         return authority
     }
 
+    /// Creates another certificate for this authority's key, under the same or another name, in another directory.
+    package func renewed(in directory: String, name: String) async throws -> TestAuthority {
+        let other = TestAuthority(directory: directory, name: name)
+        let key = "\(directory)/\(name).key"
+        try FileManager.default.copyItem(atPath: "\(self.directory)/\(self.name).key", toPath: key)
+        try await run(["req", "-x509", "-key", key, "-days", "199", "-subj", "/CN=\(name)", "-out", other.certificate])
+        return other
+    }
+
     /// A certificate for servers and clients.
     /// - Parameters:
     ///   - file: the name of its files.
     ///   - names: in openssl's notation: `IP:127.0.0.1`, `DNS:localhost`; empty for none.
     ///   - days: validity from now; negative for an expired certificate.
     ///   - key: a curve such as `P-521`, or openssl's name of another algorithm: `ed25519`, `rsa:2048`.
+    ///   - serial: the serial number, or nil for a random one.
     package func issue(
         _ file: String, commonName: String, names: [String] = ["IP:127.0.0.1", "DNS:localhost"], days: Int = 1,
-        key: String = "P-256"
+        key: String = "P-256", serial: UInt64? = nil
     ) async throws -> KeyPair {
         let pair = KeyPair(certificate: "\(directory)/\(file).pem", key: "\(directory)/\(file).key")
         let (request, extensions) = ("\(directory)/\(file).csr", "\(directory)/\(file).ext")
@@ -65,7 +75,7 @@ package struct TestAuthority: Sendable {
         var lines = "extendedKeyUsage=serverAuth,clientAuth\n"
         if !names.isEmpty { lines += "subjectAltName=\(names.joined(separator: ","))\n" }
         try Data(lines.utf8).write(to: URL(fileURLWithPath: extensions))
-        try await sign(request, extensions, days: days, as: pair.certificate)
+        try await sign(request, extensions, days: days, serial: serial, as: pair.certificate)
         let files = try ([pair.certificate] + chain).map { try Data(contentsOf: URL(fileURLWithPath: $0)) }
         try Data(files.joined()).write(to: URL(fileURLWithPath: pair.certificate))
         return pair
@@ -86,17 +96,23 @@ package struct TestAuthority: Sendable {
         return other
     }
 
-    /// The serial number is random.
-    private func sign(_ request: String, _ extensions: String, days: Int, as path: String) async throws {
+    /// The serial number is random, unless one is given.
+    private func sign(
+        _ request: String, _ extensions: String, days: Int, serial: UInt64? = nil, as path: String
+    ) async throws {
         try await run([
             "x509", "-req", "-in", request, "-CA", certificate, "-CAkey", "\(directory)/\(name).key", "-set_serial",
-            String(UInt32.random(in: 1...UInt32.max)), "-days", String(days), "-extfile", extensions, "-out", path,
+            String(serial ?? .random(in: 1...0xFFFF_FFFF)), "-days", String(days), "-extfile", extensions, "-out", path,
         ])
     }
 
     /// A revocation list.
-    /// - Parameter isPEM: else DER.
-    package func revoke(_ pairs: [KeyPair], file: String, isPEM: Bool = true) async throws -> String {
+    /// - Parameters:
+    ///   - isPEM: else DER.
+    ///   - namesKey: whether the list has the identifier of the authority's key.
+    package func revoke(_ pairs: [KeyPair], file: String, isPEM: Bool = true, namesKey: Bool = false) async throws
+        -> String
+    {
         var index = ""
         for pair in pairs {
             let text = try await run(["x509", "-in", pair.certificate, "-noout", "-serial"])
@@ -107,8 +123,9 @@ package struct TestAuthority: Sendable {
         let (settings, database) = ("\(directory)/\(file).cnf", "\(directory)/\(file).index")
         let path = "\(directory)/\(file)"
         try Data(index.utf8).write(to: URL(fileURLWithPath: database))
-        try Data("[ca]\ndefault_ca=d\n[d]\ndatabase=\(database)\ndefault_md=sha256\ndefault_crl_days=1\n".utf8)
-            .write(to: URL(fileURLWithPath: settings))
+        var lines = "[ca]\ndefault_ca=d\n[d]\ndatabase=\(database)\ndefault_md=sha256\ndefault_crl_days=1\n"
+        if namesKey { lines += "crl_extensions=e\n[e]\nauthorityKeyIdentifier=keyid:always\n" }
+        try Data(lines.utf8).write(to: URL(fileURLWithPath: settings))
         try await run([
             "ca", "-gencrl", "-config", settings, "-keyfile", "\(directory)/\(name).key", "-cert", certificate, "-out",
             path,

@@ -47,7 +47,7 @@ final class ServiceSet: Sendable {
             endpoints: endpoints, probe: service(of: eventLoop), gateway: gateway(of: eventLoop),
             inspection: InspectionEndpoints(
                 service: service(of: eventLoop), activity: { self.activity(on: eventLoop) },
-                fetchPeerReports: endpoints.console?.fetchPeerReports))
+                fetchPeerReports: endpoints.console?.fetchPeerReports, tlsFiles: endpoints.tlsFiles))
     }
 
     private func activity(on eventLoop: any EventLoop) -> EventLoopFuture<Activity> {

@@ -29,11 +29,18 @@ package struct ClusterDirectory: Sendable {
     }
 
     /// Returns those of `members` that are running in `cluster`. A member counts if one of its peer URLs answers with
-    /// that cluster ID, and with a member list that includes the member. All requests are sent at the same time.
+    /// that cluster ID, and with a member list that includes the member. It also counts if it answers with that ID
+    /// that this member's certificate is no member's, as it does after this member's removal. All requests are sent at
+    /// the same time.
     package func running(_ members: [ClusterMember], in cluster: ClusterID) -> EventLoopFuture<[ClusterMember]> {
         let answers: [EventLoopFuture<MemberID?>] = members.flatMap { member in
             member.peerURLs.map { url in
                 request("/members", from: url).map { response in
+                    if response?.status == PeerRefusal.notMemberCertificate.status,
+                        response?.headers.first(name: PeerHeader.clusterID) == cluster.description
+                    {
+                        return member.id
+                    }
                     guard let found = response.flatMap(Self.cluster(in:)), found.id == cluster else { return nil }
                     return found.members.first { $0.id == member.id }?.id
                 }

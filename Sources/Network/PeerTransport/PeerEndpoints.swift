@@ -123,9 +123,11 @@ final class PeerEndpoints {
 
     private func members(_ respond: @escaping (PeerResponse) -> Void) {
         let clusterID = core.identity.clusterID
+        let isRestricted: Bool = core.admission?.isRecorded ?? false
         memberClient.statistics { statistics in
             guard let statistics else { return respond(.text(500, "the member does not respond")) }
             var response = PeerResponse.json(200, PeerMemberList.text(statistics.members) + "\n")
+            if isRestricted { response.headers.append((PeerHeader.membersOnly, "1")) }
             response.addClusterID(clusterID)
             respond(response)
         }

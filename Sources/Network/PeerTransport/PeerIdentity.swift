@@ -63,6 +63,8 @@ enum PeerHeader {
     static let calls: String = "X-Martlet-Calls"
     /// Martlet's own header for the identity of the sender's cluster; see ``IdentityHeader``.
     static let identity: String = "X-Martlet-Identity"
+    /// Martlet's own header in the response to `/members`: the sender has the record that restricts the peer ports.
+    static let membersOnly: String = "X-Martlet-Members-Only"
 }
 
 /// The reason why a peer's request is refused. Each case has the HTTP status and text that etcd would send.
@@ -77,6 +79,8 @@ enum PeerRefusal: Error, Equatable {
     case invalidPath
     case invalidFrom
     case removedMember
+    /// The sender's certificate fails the ``PeerPortRule``. The status is not 403, on which a member exits as removed.
+    case notMemberCertificate
     case senderNotFound
     case toFieldMismatch
     case badRequest(String)
@@ -90,6 +94,7 @@ enum PeerRefusal: Error, Equatable {
         case .notFound, .invalidPath, .invalidFrom, .senderNotFound: 404
         case .incompatibleVersion, .clusterIDMismatch, .identityMismatch, .toFieldMismatch: 412
         case .removedMember: 410
+        case .notMemberCertificate: 401
         case .badRequest: 400
         case .tooLarge: 413
         case .forbidden: 403
@@ -107,6 +112,7 @@ enum PeerRefusal: Error, Equatable {
         case .invalidPath: "invalid path"
         case .invalidFrom: "invalid from"
         case .removedMember: "removed member"
+        case .notMemberCertificate: "the certificate is not valid for any member's peer URL"
         case .senderNotFound: "error sender not found"
         case .toFieldMismatch: "to field mismatch"
         case .tooLarge: "request body too large"

@@ -102,6 +102,14 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
 
     private func begin(_ head: HTTPRequestHead, _ context: ChannelHandlerContext) throws(PeerRefusal) {
         keepsAlive = head.isKeepAlive
+        guard core.admission?.admits(context.channel) ?? true else {
+            keepsAlive = false
+            // A member that was removed while it was down has no other way to learn of that.
+            if case .stream(_, let from)? = try? PeerRoute(uri: head.uri), core.removedMembers.contains(from) {
+                throw .removedMember
+            }
+            throw .notMemberCertificate
+        }
         let route = try PeerRoute(uri: head.uri)
         if let method = route.method, head.method.rawValue != method {
             throw .methodNotAllowed(allow: method)

@@ -49,6 +49,8 @@ package final class RaftTransport: PeerNetwork {
         package var snapshotIdleTimeout: Duration = .seconds(60)
         /// Whether other processes may listen on the same ports.
         package var reusesPorts: Bool = false
+        /// The rule that keeps clients' certificates from the peer port, or nil to admit all that pass `listenTLS`.
+        package var peerPortRule: PeerPortRule?
 
         package init(
             disk: any Disk, clock: any Clock, snapshotDirectory: String, checkDatabase: @escaping DatabaseCheck,
@@ -127,12 +129,16 @@ package final class RaftTransport: PeerNetwork {
         let logger = logger
         let boxed = core
         let mailbox = work
-        try await eventLoop.submit { [eventLoop] in
+        let prepared: EventLoopPromise<Void> = eventLoop.makePromise()
+        eventLoop.execute { [eventLoop] in
             let core = TransportCore(settings, identity: identity, eventLoop: eventLoop, logger: logger)
             boxed.value = core
             core.start(host)
             Self.performQueued(mailbox, core)
-        }.get()
+            guard let admission = core.admission else { return prepared.succeed() }
+            admission.prepare { prepared.succeed() }
+        }
+        try await prepared.futureResult.get()
         for url in urls {
             guard let address = PeerAddress(url: url) else { throw PeerListenError(url: url, reason: "no address") }
             do {
@@ -192,8 +198,10 @@ package final class RaftTransport: PeerNetwork {
                 if let divide {
                     try divide(channel) { channel in
                         guard let core = boxed.value else { throw PeerFailure.closed }
+                        (try? channel.pipeline.syncOperations.handler(type: PeerGRPCGate.self))?.speaksHTTP1 = true
                         try Self.installHTTP1(on: channel, core, servesDatabase: servesDatabase)
                     }
+                    if core.admission != nil { try channel.pipeline.syncOperations.addHandler(PeerGRPCGate(core)) }
                 } else {
                     try Self.installHTTP1(on: channel, core, servesDatabase: servesDatabase)
                 }

@@ -5,6 +5,7 @@ internal import MartletConnections
 internal import MartletEtcdProto
 internal import MartletIntegrity
 internal import MartletMemberCore
+internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
@@ -47,6 +48,8 @@ final class TransportCore {
     private(set) lazy var reportCollector: PeerReportCollector = PeerReportCollector(self)
     private(set) lazy var identities: IdentityExchange = IdentityExchange(self)
     private(set) lazy var foreignCalls: ForeignCalls = ForeignCalls(self)
+    /// The check of the callers' certificates, or nil if the transport has no ``PeerPortRule``.
+    private(set) var admission: PeerAdmission?
     private var receivedDatabases = 0
     /// The memory budget for raft messages that are still arriving in POST requests. A `MsgSnap` counts without its
     /// database.
@@ -75,6 +78,7 @@ final class TransportCore {
         connector = PeerConnector(
             eventLoop: eventLoop, dialTimeout: .seconds(1) + TimeAmount(settings.electionTimeout),
             tls: settings.dialTLS, source: settings.source)
+        if let rule = settings.peerPortRule { admission = PeerAdmission(rule, core: self) }
     }
 
     func now() -> Instant { clock.now() }
@@ -111,6 +115,7 @@ final class TransportCore {
         probes?.stop()
         probes = nil
         idleConnections.stop()
+        admission?.stop()
         reportCollector.close()
         for peer in peers { peer.stop() }
         peers = []
@@ -171,6 +176,7 @@ final class TransportCore {
         switch change {
         case .add(let id, let urls):
             guard id != identity.localID else { return }
+            admission?.note(urls, of: id)
             if let peer = peer(id) { return peer.update(urls) }
             let known = remotes.first { $0.id == id }?.remote.record
             let peer = Peer(id, urls: urls, core: self, record: known ?? PeerMetrics(id))
@@ -185,8 +191,10 @@ final class TransportCore {
         case .remove(let id):
             removedMembers.insert(id)
             identities.forget(id)
+            admission?.forget(id)
             guard let index = peers.firstIndex(where: { $0.id == id }) else { return }
             peers.remove(at: index).stop()
+        case .restrict(let isRecorded): admission?.follow(ownRecord: isRecorded)
         }
     }
 

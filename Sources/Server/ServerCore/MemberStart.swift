@@ -5,7 +5,7 @@ public import MartletClientAPI
 internal import MartletConnections
 package import MartletMemberCore
 package import MartletMemberRuntime
-internal import MartletMembership
+package import MartletMembership
 internal import MartletPeerTransport
 internal import MartletPlatformLinux
 internal import NIOCore
@@ -92,6 +92,7 @@ enum MemberStart {
             listenTLS: tls.peers, dialTLS: tls.dialling, source: source,
             servesDatabaseInsecurely: configuration.insecureDatabaseTransfer)
         network.reusesPorts = configuration.socketReusePort
+        network.peerPortRule = tls.peerPortRule
         let transport = RaftTransport(network, eventLoop: eventLoop, logger: logger)
         if try !settings.hasLog(on: disk), !configuration.socketReusePort {
             // Fail before creating the WAL if a peer port is taken. A new WAL records the peer URL, and a later start

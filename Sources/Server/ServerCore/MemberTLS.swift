@@ -16,6 +16,7 @@ struct MemberTLS {
     let metrics: ServerTLS?
     let peers: ServerTLS?
     let dialling: ClientTLS
+    let peerPortRule: PeerPortRule
 
     /// - Throws: `TLSSetupError`, or `DiskError` when a certificate cannot be generated.
     init(_ configuration: ServerConfiguration, logger: Logger) throws {
@@ -44,7 +45,18 @@ struct MemberTLS {
             configuration.metricsSecurity.hasCertificate ? configuration.metricsTLS : shared,
             configuration.listenMetricsURLs, ClientServer.plainProtocols)
         peers = try server(peer, configuration.listenPeerURLs.filter { !$0.isUnixSocket }, Self.peerProtocols)
-        dialling = try ClientTLS(peer, disk: disk, system: system, revokingAs: peers, logger: logger)
+        let rule = PeerPortRule(peers: peers, peer, clients: clients ?? plain)
+        peerPortRule = rule
+        let ownURLs: [String] = configuration.initialAdvertisePeerURLs.filter(\.isSecure).map(\.description)
+        dialling = try ClientTLS(
+            peer, disk: disk, system: system, revokingAs: peers, logger: logger,
+            willPresent: { names in
+                // A member with data needs no flag for its peer URLs. Only a certificate without hosts is sure to fail
+                // then.
+                let hasHosts: Bool = !names.dnsNames.isEmpty || !names.addresses.isEmpty
+                let passes: Bool = ownURLs.isEmpty ? hasHosts : names.match(oneOf: ownURLs)
+                if !passes, rule.isNeeded { Self.warnOfOwnCertificate(peer, ownURLs, logger) }
+            })
         Self.warnOfPlainURLs(configuration, logger)
         Self.warnOfOpenPeerURLs(configuration, isVerified: peers?.verifiesClients == true, logger)
     }
@@ -55,7 +67,22 @@ struct MemberTLS {
         reports.others = { [peers, metrics, dialling] in
             (peers?.reload() ?? []) + (metrics?.reload() ?? []) + dialling.reload()
         }
+        reports.peerPortAdmitsClients = { [peerPortRule] in peerPortRule.admitsClients }
+        reports.ownPeerNames = { [dialling] in dialling.ownNames }
         return reports
+    }
+
+    /// Warns of a certificate for dialling peers that fails the ``PeerPortRule``. The warning does not depend on
+    /// whether the rule holds, because a new member that is refused cannot learn that.
+    private static func warnOfOwnCertificate(_ settings: TLSSettings, _ ownURLs: [String], _ logger: Logger) {
+        let file: String =
+            settings.clientCertificateFile.isEmpty ? settings.certificateFile : settings.clientCertificateFile
+        logger.warning(
+            "this member's peer certificate is not valid for its peer URL, so a cluster with tenants may refuse it",
+            metadata: [
+                "cert-file": "\(file)", "advertise-peer-urls": .array(ownURLs.map { .string($0) }),
+                "remedy": "issue it for that URL's host, or start all members with --peer-cert-allowed-cn",
+            ])
     }
 
     /// Warns of peer URLs that accept unauthenticated connections. Any host that can connect to such a URL can write to

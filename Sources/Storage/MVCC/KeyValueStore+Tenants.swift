@@ -13,6 +13,8 @@ package struct TenantPuts: Sendable {
 struct TenantRecords {
     /// The decoded definitions by the revision of their rows, so that a change to one does not read all others again.
     var definitions: [Revision: TenantTable.Definition] = [:]
+    /// The record that restricts the peer ports, or nil if the store has no valid one.
+    var peerRestriction: PeerRestriction?
     /// Whether the open transaction has changed a definition.
     var isOutdated: Bool = false
     /// The number of leases that have a key under each tenant's prefix, by that prefix.
@@ -30,6 +32,9 @@ extension KeyValueStore {
         let end: [UInt8] = tenant.prefixEnd
         return index.size(from: prefix.span.bytes, to: end.span.bytes)
     }
+
+    /// The record that restricts the peer ports, or nil if there is no valid one. Its changes count in `tenantChanges`.
+    package var peerRestriction: PeerRestriction? { tenantRecords.peerRestriction }
 
     /// Returns the number of leases that have a key under a tenant's prefix.
     package func leaseCount(of tenant: Tenant) -> Int { tenantRecords.leases[tenant.prefix] ?? 0 }
@@ -80,6 +85,8 @@ extension KeyValueStore {
     /// Builds the table of tenants from their definitions. O(definitions), and O(keys) of each new prefix.
     func loadTenants() {
         tenantRecords.isOutdated = false
+        let restriction: PeerRestriction? = readPeerRestriction()
+        if exchange(&tenantRecords.peerRestriction, with: restriction) != restriction { tenantChanges += 1 }
         let table = TenantTable(readDefinitions())
         guard table != tenants else { return }
         // The ledger has counted rows towards the former prefixes, so its owner has to begin a new one.
@@ -91,6 +98,19 @@ extension KeyValueStore {
         tenantRecords.leases = counts
         tenants = table
         tenantChanges += 1
+    }
+
+    /// Reads the record that restricts the peer ports. One with a lease is invalid, because its holder could remove it.
+    private func readPeerRestriction() -> PeerRestriction? {
+        var restriction: PeerRestriction?
+        forEachLiveKey(from: PeerRestriction.key, to: PeerRestriction.key + [0]) { _, record in
+            // If the row cannot be read, the backend has recorded the damage.
+            if !record.hasLease, let row = try? readRow(record.modified) {
+                restriction = PeerRestriction(value: Array(scratch[row.value]))
+            }
+            return false
+        }
+        return restriction
     }
 
     private func readDefinitions() -> [TenantTable.Definition] {
@@ -112,7 +132,9 @@ extension KeyValueStore {
     private func readDefinition(_ key: [UInt8], _ record: KeyRecord) -> TenantTable.Definition {
         do throws(StoreError) {
             let row: StoredKeyValue = try readRow(record.modified)
-            return .init(key: key, value: Array(scratch[row.value]), created: record.created, hasLease: record.hasLease)
+            return .init(
+                key: key, value: Array(scratch[row.value]), created: record.created, modified: record.modifiedMain,
+                hasLease: record.hasLease)
         } catch {
             // The backend has recorded the damage, and the member deals with it as with any damaged page.
             return .init(key: key, unreadable: "it cannot be read: \(error)")

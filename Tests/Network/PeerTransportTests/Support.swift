@@ -140,22 +140,24 @@ final class TestPeer {
     /// - Parameters:
     ///   - security: the same for listening and dialling; nil for plain connections.
     ///   - dialling: nil for what follows from `security`.
+    ///   - knownMembers: the other members that its member list has.
+    ///   - joining: the peer that it knows as a new member, which has no name yet; nil for an established member.
     ///   - checkDatabase: nothing for bytes that are no database.
     init(
         _ id: UInt64, clusterID: ClusterID = TestPeer.clusterID, version: String = "3.7.1",
         snapshotBytesPerSecond: UInt64 = 0, clock: any Clock = LinuxClock(), security: TLSSettings? = nil,
         dialling: ClientTLS? = nil, source: SocketAddress? = nil, servesDatabaseInsecurely: Bool = false,
         snapshotIdleTimeout: Duration = patience, connections: Int = PeerLimits.connections,
+        knownMembers: [MemberStatistics.Member] = [], joining: TestPeer? = nil,
         checkDatabase: @escaping DatabaseCheck = { _, _ in }
     ) async throws {
         scheme = security == nil ? "http" : "https"
         self.id = MemberID(id)
         port = LoopbackPorts.next()
-        host = FakeHost(members: [
-            .init(
-                id: MemberID(id), name: "m", peerURLs: ["\(scheme)://127.0.0.1:\(port)"], clientURLs: ["c"],
-                isLearner: true)
-        ])
+        let own = MemberStatistics.Member(
+            id: MemberID(id), name: joining == nil ? "m" : "", peerURLs: ["\(scheme)://127.0.0.1:\(port)"],
+            clientURLs: ["c"], isLearner: true)
+        host = FakeHost(members: [own] + knownMembers)
         directory = try PackageFiles.temporaryDirectory("peer")
         let handler = log
         let logger = Logger(label: "test") { _ in handler }
@@ -170,7 +172,9 @@ final class TestPeer {
             servesDatabaseInsecurely: servesDatabaseInsecurely)
         settings.snapshotIdleTimeout = snapshotIdleTimeout
         settings.connectionLimit = ConnectionLimit(maximum: connections)
+        settings.peerPortRule = PeerPortRule(peers: settings.listenTLS, security ?? TLSSettings(), clients: nil)
         transport = RaftTransport(settings, eventLoop: Self.group.next(), logger: logger)
+        if let joining { know(joining) }
         let identity = PeerIdentity(
             localID: self.id, clusterID: clusterID, peerURLs: ["\(scheme)://127.0.0.1:\(port)"],
             version: try #require(SemanticVersion(ofPeer: version)))

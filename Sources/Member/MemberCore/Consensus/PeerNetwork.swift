@@ -42,11 +42,13 @@ public struct PeerWork: Sendable {
     }
 }
 
-/// A change of the set of peers.
+/// A change of the set of peers, or of who may connect as one.
 public enum PeerChange: Sendable, Equatable {
     /// Adds a member of the cluster, or updates its URLs.
     case add(MemberID, peerURLs: [String])
     case remove(MemberID)
+    /// Tells whether the cluster's record asks the peer port to admit only the certificates of members.
+    case restrict(Bool)
 
     public var isRemoval: Bool {
         if case .remove = self { true } else { false }

@@ -4,8 +4,8 @@ internal import MartletEtcdProto
 internal import MartletMVCC
 internal import MartletTenancy
 
-/// The puts and deletes of a client's write, from all branches if it is a transaction. The member decodes them only
-/// while tenants are defined.
+/// The puts and deletes of a client's write, from all branches if it is a transaction. The member decodes them to
+/// apply the tenants' limits, and to guard the keys that only root may write.
 struct KeyWrites {
     private let message: [UInt8]
     private var txn: TxnCommand?
@@ -43,6 +43,16 @@ struct KeyWrites {
                 return !range.isEmpty && precedes(range.start, Tenant.definitionsEnd)
                     && range.end.map { precedes(Tenant.definitionsPrefix, $0) } ?? true
             }
+    }
+
+    /// Returns whether a write may put the record that restricts the peer ports. It allocates nothing for a put.
+    static func putsPeerRestriction(_ kind: ProposalKind, _ message: [UInt8]) -> Bool {
+        func isRecord(_ put: PutCommand) -> Bool { message[put.key].elementsEqual(PeerRestriction.key) }
+        switch kind {
+        case .put: return (try? PutCommand(message)).map(isRecord) ?? false
+        case .txn: return (try? KeyWrites(kind, message))?.puts.contains(where: isRecord) ?? false
+        default: return false
+        }
     }
 
     /// Returns the tenants under whose prefixes the write may put a key, each once.

@@ -37,6 +37,10 @@ extension Member {
         // The accounts begin with a new store's present state, so the puts that led to it are not charged.
         if isNewStore { store.takeTenantPuts { _, _ in } }
         context.tenants.follow(store, isNew: isNewStore, at: context.now)
+        let restricts: Bool = store.peerRestriction?.clusterID == context.clusterID
+        if exchange(&context.tenants.restrictsPeers, with: restricts) != restricts {
+            context.outgoing.changes.append(.restrict(restricts))
+        }
         updateReserve()
         admission.awaitingBudget.wakeAll()
         let former = exchange(&ignoredDefinitions, with: Set(store.tenants.ignored.map(\.key)))
@@ -137,7 +141,10 @@ extension Member {
     func checkTenants(
         _ kind: ProposalKind, _ message: [UInt8], _ identity: ClientIdentity
     ) throws(EtcdError) -> TenantWrite? {
-        if context.tenants.isEmpty { return nil }
+        if context.tenants.isEmpty {
+            if changesPeerRestriction(kind, message) { try context.applier.auth.checkAdministrator(identity) }
+            return nil
+        }
         if kind == .leaseGrant || kind == .leaseRevoke {
             return TenantWrite(party: context.party(ofUser: identity.user))
         }
@@ -157,6 +164,14 @@ extension Member {
             if growth.bytes > 0 { write.growth.append((tenant.name, growth.bytes)) }
         }
         return write
+    }
+
+    /// Returns whether a write to a cluster without tenants needs root, because it may make, change or delete the
+    /// record that restricts the peer ports. That record outlasts the tenants, as their certificates do.
+    private func changesPeerRestriction(_ kind: ProposalKind, _ message: [UInt8]) -> Bool {
+        guard context.applier.auth.isEnabled else { return false }
+        guard context.tenants.restrictsPeers else { return KeyWrites.putsPeerRestriction(kind, message) }
+        return (try? KeyWrites(kind, message))?.touchesDefinitions ?? false
     }
 
     // MARK: Report

@@ -13,6 +13,8 @@ struct TenantAccounts {
     private var accounts: [Party: TenantAccount] = [:]
     /// The store's `tenantChanges` at the last call of `follow`.
     private(set) var changes: Int = 0
+    /// Whether the network has been told to admit only the certificates of members.
+    var restrictsPeers: Bool = false
     private var active = ActiveParties()
     /// The tenant for which each connection has written, or nil if it has written for several, as a proxy's does.
     private var tenantsOfClients: [ClientKey: Party?] = [:]

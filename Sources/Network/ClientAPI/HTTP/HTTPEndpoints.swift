@@ -25,7 +25,7 @@ package struct HTTPEndpoints: Sendable {
     private let record: HealthRecord
     private let processStatistics: @Sendable () -> ProcessStatistics
     private let threads: (@Sendable () -> [ThreadUsage])?
-    private let tlsFiles: TLSFileReports
+    let tlsFiles: TLSFileReports
     private let fetchPeerReports: Console.PeerReportFetcher
     private let logger: Logger
 
@@ -200,6 +200,7 @@ package struct HTTPEndpoints: Sendable {
                 member: statistics, calls: calls, health: health, process: processStatistics(),
                 serverVersion: serverVersion)
             page.tlsFiles = tlsFiles.all
+            page.peerPortAdmitsClients = tlsFiles.peerPortAdmitsClients()
             page.showsKeys = showingKeys && !statistics.isAuthEnabled
             return HTTPResponse(200, ["Content-Type": Self.metricsType], page.text)
         }

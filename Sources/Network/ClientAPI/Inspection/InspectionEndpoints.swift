@@ -4,6 +4,7 @@ internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletHTTP2
 internal import MartletMemberCore
+internal import MartletTLS
 internal import MartletUsage
 internal import NIOCore
 internal import NIOHTTP1
@@ -20,10 +21,11 @@ struct InspectionEndpoints {
     let activity: () -> EventLoopFuture<Activity>
     /// Fetches the other members' reports for the console. It is nil if the console is off.
     let fetchPeerReports: Console.PeerReportFetcher?
+    let tlsFiles: TLSFileReports
 
     static func serves(_ request: HTTPRequest, hasConsole: Bool) -> Bool {
         request.path == KeyUsage.path || request.path == Activity.path || request.path == TenantReport.path
-            || hasConsole && isOnlyForConsole(request)
+            || request.path == PeerPortReport.path || hasConsole && isOnlyForConsole(request)
     }
 
     private static func isOnlyForConsole(_ request: HTTPRequest) -> Bool {
@@ -104,9 +106,28 @@ struct InspectionEndpoints {
                 activity().assumeIsolated().whenComplete { end($0.map { $0.json() }.mapError { _ in .stopped }) }
             }
         case TenantReport.path: service.reportTenants(for: credentials) { end($0.map(\.json)) }
+        case PeerPortReport.path: reportPeerPort(for: credentials, end)
         case ClusterOverview.path:
             ClusterOverview.make(for: credentials, of: origin, on: service, fetchPeerReports, end: end)
         default: scan(request, credentials, while: { channel()?.isActive ?? false }, end)
+        }
+    }
+
+    private func reportPeerPort(for credentials: CallCredentials, _ end: @escaping (Result<JSON, EtcdError>) -> Void) {
+        service.ask(.auth(.localAdministrator), for: credentials) { answer, _ in
+            if let error = answer.error { return end(.failure(error)) }
+            // Continue in a new event-loop task, because the service must not be called while it delivers a response.
+            service.eventLoop.assumeIsolated().execute {
+                service.statistics().assumeIsolated().whenComplete { result in
+                    guard case .success(let member?) = result else { return end(.failure(.timeout)) }
+                    let urls: [String] = member.members.first { $0.id == member.memberID }?.peerURLs ?? []
+                    let report = PeerPortReport(
+                        memberID: member.memberID, clusterID: member.clusterID,
+                        admitsClients: tlsFiles.peerPortAdmitsClients(),
+                        certificatePasses: tlsFiles.ownPeerNames()?.match(oneOf: urls) ?? false)
+                    end(.success(report.json))
+                }
+            }
         }
     }
 

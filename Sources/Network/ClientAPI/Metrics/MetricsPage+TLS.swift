@@ -4,6 +4,10 @@ internal import MartletTLS
 extension MetricsPage {
     func addTLS(to out: inout MetricsText) {
         out.gauge(
+            "martlet_tls_peer_port_admits_clients",
+            "1 if the peer port admits every certificate of a CA that may also sign for clients.",
+            peerPortAdmitsClients ? 1 : 0)
+        out.gauge(
             "martlet_tls_reloads_failing", "Certificates, CA files and revocation lists that cannot be reloaded now.",
             Double(tlsFiles.count { $0.error != nil }))
         for status in tlsFiles {

@@ -15,6 +15,8 @@ package struct MetricsPage: Sendable {
     /// The version of etcd's API that is served.
     package var serverVersion: String
     package var tlsFiles: [ReloadStatus] = []
+    /// Whether a client's certificate may pass at the peer port as a member's.
+    package var peerPortAdmitsClients: Bool = false
     /// Whether labels may show key prefixes, because the client that scrapes the page may read all keys anyway.
     package var showsKeys: Bool = false
 

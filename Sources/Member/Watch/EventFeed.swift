@@ -49,7 +49,8 @@ public enum FeedResponse: Sendable, Equatable {
     ///   - current: the store's revision.
     ///   - compacted: the revision of the last compaction, or −1 if there has been none.
     ///   - published: the last revision whose changes have been published; later ones will follow.
-    case revision(current: Int64, compacted: Int64, published: Int64)
+    ///   - floor: the first revision at which this client may start the watch, or 0 if only compaction limits that.
+    case revision(current: Int64, compacted: Int64, published: Int64, floor: Int64 = 0)
     /// The client is not permitted to read the range, for this reason.
     case refused(String, current: Int64)
     /// The member currently serves no watches; the stream ends.
@@ -134,9 +135,11 @@ public struct EventFeed: Sendable {
 
     /// Handles a request from the event loop with the number `sink`.
     /// - Returns: the answer, if it is available immediately.
-    /// - Parameter header: cluster, member and term for the responses.
+    /// - Parameters:
+    ///   - header: cluster, member and term for the responses.
+    ///   - floor: the history floor that applies to the client of a new watch, or 0 for none.
     public mutating func receive(
-        _ request: FeedRequest, from sink: Int, _ store: KeyValueStore, header: ResponseHeader
+        _ request: FeedRequest, from sink: Int, _ store: KeyValueStore, header: ResponseHeader, floor: Int64 = 0
     ) -> FeedMessage? {
         switch request {
         case .revision(let id, let range, let hasPrevious):
@@ -152,7 +155,7 @@ public struct EventFeed: Sendable {
                 withPrevious.insert(range ?? KeyRange(key: [], rangeEnd: [0]), limit: Self.previousRangeLimit)
             }
             let answer = FeedResponse.revision(
-                current: store.currentRevision, compacted: store.compactRevision, published: published)
+                current: store.currentRevision, compacted: store.compactRevision, published: published, floor: floor)
             return .answer(answer, to: id, header)
         case .changes(let read):
             let batch: EventBatch = EventBatch(from: read.first, withPrevious: read.withPrevious, keys: read.keys)

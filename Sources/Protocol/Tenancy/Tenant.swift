@@ -19,6 +19,8 @@ package struct Tenant: Sendable, Equatable {
     package let maxBytes: Int?
     /// The bytes of keys and values that the whole cluster puts in a second, or nil for no limit.
     package let writeRate: Int?
+    /// The first revision that users can read through the tenant's role, or 0 if they can read all history.
+    package var historyFloor: Int64 = 0
 
     /// Creates a tenant.
     /// - Throws: The reason why no tenant can have this name, prefix or limit.
@@ -54,6 +56,9 @@ package struct Tenant: Sendable, Equatable {
         try self.init(
             name: String(decoding: key.dropFirst(Self.definitionsPrefix.count), as: UTF8.self), prefix: prefix,
             maxBytes: try Self.limit("max_bytes", in: json), writeRate: try Self.limit("write_rate", in: json))
+        guard let floor = json["history_floor"], floor != .null else { return }
+        guard let revision = floor.unsigned else { throw ValueError("the field history_floor is no revision") }
+        historyFloor = Int64(clamping: revision)
     }
 
     private static func limit(_ field: String, in json: JSON) throws(ValueError) -> Int? {
@@ -73,6 +78,7 @@ package struct Tenant: Sendable, Equatable {
         var fields: [JSON.Member] = [JSON.Member("prefix", .string(prefixText))]
         if let maxBytes { fields.append(JSON.Member("max_bytes", .number("\(maxBytes)"))) }
         if let writeRate { fields.append(JSON.Member("write_rate", .number("\(writeRate)"))) }
+        if historyFloor > 0 { fields.append(JSON.Member("history_floor", .number("\(historyFloor)"))) }
         return Array(JSON.object(fields).text.utf8)
     }
 

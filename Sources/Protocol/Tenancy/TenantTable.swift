@@ -18,12 +18,19 @@ package struct TenantTable: Sendable, Equatable {
         package let tenant: Result<Tenant, ValueError>
 
         /// Decodes a definition. One with a lease is malformed, because whoever holds the lease could remove it.
-        package init(key: [UInt8], value: [UInt8], created: Int64, hasLease: Bool) {
+        /// - Parameter modified: the key's mod revision, or nil if that is its create revision.
+        package init(key: [UInt8], value: [UInt8], created: Int64, modified: Int64? = nil, hasLease: Bool) {
             self.key = key
             self.created = created
             tenant = Result { () throws(ValueError) in
                 guard !hasLease else { throw ValueError("the key has a lease") }
-                return try Tenant(key: key, value: value)
+                var decoded: Tenant = try Tenant(key: key, value: value)
+                // A mirror, an undo or a put-back copies the value, whose floor then belongs to another history. The
+                // key's own revisions always belong to this one.
+                if decoded.historyFloor > 0 {
+                    decoded.historyFloor = max(created, min(decoded.historyFloor, modified ?? created))
+                }
+                return decoded
             }
         }
 
@@ -55,7 +62,8 @@ package struct TenantTable: Sendable, Equatable {
     /// Builds the table from all definitions of a cluster, which must ascend by key. Takes O(n log n), besides moving
     /// elements of an array.
     package init(_ definitions: [Definition]) {
-        for definition in definitions.sorted(by: { $0.created < $1.created }) {
+        for definition in definitions.sorted(by: { $0.created < $1.created })
+        where definition.key != PeerRestriction.key {
             do throws(ValueError) { try insert(try definition.tenant.get()) } catch {
                 ignored.append(IgnoredDefinition(key: definition.key, reason: error.description))
             }

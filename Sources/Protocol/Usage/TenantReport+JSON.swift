@@ -56,6 +56,7 @@ extension TenantReport.Usage {
             JSON.Member("max_bytes", tenant.maxBytes.map { .integer($0) } ?? .null),
             JSON.Member("write_rate", tenant.writeRate.map { .integer($0) } ?? .null),
         ]
+        if tenant.historyFloor > 0 { members.append(JSON.Member("history_floor", .number("\(tenant.historyFloor)"))) }
         members += Self.counts.map { JSON.Member($0.key, .integer(self[keyPath: $0.value])) }
         members += Self.rates.map { JSON.Member($0.key, .number("\(self[keyPath: $0.value])")) }
         members.append(JSON.Member("slowed", .bool(isSlowed)))

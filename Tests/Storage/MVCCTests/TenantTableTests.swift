@@ -15,10 +15,23 @@ import Testing
         #expect(try decode(#"{"prefix":"/ci/","max_bytes":null,"later":[1]}"#) == Tenant(name: "ci", prefix: "/ci/"))
     }
 
+    /// The key was created at revision 10 and last written at 20.
+    @Test(arguments: [("null", 0), ("0", 0), ("3", 10), ("15", 15), ("18446744073709551615", 20)] as [(String, Int64)])
+    func aFloorLiesWithinTheRevisionsOfItsDefinition(stored: String, floor: Int64) throws {
+        let value = Array(#"{"prefix":"/ci/","history_floor":\#(stored)}"#.utf8)
+        let table = TenantTable([
+            .init(key: Tenant.key(of: "ci"), value: value, created: 10, modified: 20, hasLease: false)
+        ])
+        let tenant = try #require(table["ci"])
+        #expect(tenant.historyFloor == floor)
+        #expect(try Tenant(key: tenant.key, value: tenant.encoded) == tenant)
+    }
+
     @Test(arguments: [
         "", "[]", "{}", #"{"prefix":""}"#, #"{"prefix":1}"#, #"{"prefix":"_"}"#, #"{"prefix":"__martlet/tenants/a"}"#,
         #"{"prefix":"a","max_bytes":0}"#, #"{"prefix":"a","max_bytes":-1}"#, #"{"prefix":"a","max_bytes":"4GiB"}"#,
         #"{"prefix":"a","write_rate":1.5}"#, #"{"prefix":"a","write_rate":18446744073709551615}"#,
+        #"{"prefix":"a","history_floor":-1}"#, #"{"prefix":"a","history_floor":"7"}"#,
     ])
     func aMalformedValueIsRefused(value: String) { #expect(throws: ValueError.self) { try decode(value) } }
 

@@ -3,10 +3,8 @@ internal import MartletApply
 internal import MartletAuth
 internal import MartletEtcdProto
 internal import MartletMVCC
-internal import MartletMembership
 internal import MartletWatch
 internal import Platform
-internal import SwiftProtobuf
 
 /// The client of a waiting request, kept so that its rights can be checked again later.
 struct Caller: Sendable {
@@ -32,25 +30,6 @@ extension MemberContext {
         let request = try decode { () throws(WireError) in try AuthRequest(change, message, at: message.indices) }
         try request.checkBeforeProposal()
         try applier.auth.checkEffect(of: request)
-    }
-
-    /// Returns the request without its plaintext password, as it is to be stored in the log. The exception is a 3.4
-    /// cluster: etcd 3.4 reads only the plaintext, and would store an empty password without it.
-    func withoutClearPassword(_ kind: AuthOperation.Change, _ message: [UInt8]) throws(EtcdError) -> [UInt8] {
-        if applier.cluster.version?.majorMinor == SemanticVersion(major: 3, minor: 4) { return message }
-        do {
-            if kind == .authUserAdd {
-                var request = try Etcdserverpb_AuthUserAddRequest(serializedBytes: message)
-                if !request.hashedPassword.isEmpty { request.password = "" }
-                return try request.serializedBytes()
-            }
-            guard kind == .authUserChangePassword else { return message }
-            var request = try Etcdserverpb_AuthUserChangePasswordRequest(serializedBytes: message)
-            if !request.hashedPassword.isEmpty { request.password = "" }
-            return try request.serializedBytes()
-        } catch {
-            throw .malformedRequest
-        }
     }
 
     func answer(_ operation: AuthOperation, to address: RequestToken) {
@@ -81,7 +60,7 @@ extension MemberContext {
     }
 
     /// Checks a request against the current rights. A request that goes through raft is checked again when it is
-    /// applied.
+    /// applied, but not against the tenants' history floors, which are no part of the apply rules.
     func authorize(_ body: ClientRequest.Body, _ identity: ClientIdentity) throws(EtcdError) {
         guard applier.auth.isEnabled else { return }
         if identity.revision < applier.auth.revision, body.needsUser { try applier.auth.checkLogin(identity) }
@@ -89,6 +68,7 @@ extension MemberContext {
         case .range(let bytes), .rangeStream(let bytes):
             let command = try decode { () throws(WireError) in try RangeCommand(bytes) }
             try applier.auth.check(command, in: bytes, identity)
+            try checkHistoryFloor(command, in: bytes, identity)
         case .put(let bytes):
             let command = try decode { () throws(WireError) in try PutCommand(bytes) }
             try applier.auth.check(command, in: bytes, identity, leased: applier.store.areKeys(ofLease:within:))
@@ -98,6 +78,8 @@ extension MemberContext {
         case .txn(let bytes, _):
             let command = try decode { () throws(WireError) in try TxnCommand(bytes) }
             try applier.auth.check(command, in: bytes, identity, leased: applier.store.areKeys(ofLease:within:))
+            // Both branches count, because the branch of a write is not known until its entry is applied.
+            for case .range(let range) in command.operations { try checkHistoryFloor(range, in: bytes, identity) }
         case .alarm(let bytes):
             if try decode({ () throws(WireError) in try AlarmCommand(bytes) }).action == .get {
                 try applier.auth.checkUser(identity)

@@ -35,8 +35,8 @@ extension Member {
             if !request.isFromPeer {
                 do throws(EtcdError) { try context.authorize(request.body, request.identity) } catch {
                     // A right may have been granted by an entry that this member has not applied yet.
-                    guard error == .permissionDenied || error == .userNotFound, request.isDecidedByQuorum,
-                        context.quarantine == nil
+                    guard error == .permissionDenied || error == .userNotFound || error == .compacted,
+                        request.isDecidedByQuorum, context.quarantine == nil
                     else { throw error }
                     return awaitReadIndex(request, address, deadline, isAuthorized: false)
                 }
@@ -56,11 +56,11 @@ extension Member {
 
     /// Returns whether a request's permissions must be checked after a read index, against the newest users and roles.
     /// This is needed where no later check would catch a login that an unapplied entry has revoked. It is also needed
-    /// to detect a permission grant that has no effect.
+    /// to detect a permission grant or a change of a password that has no effect.
     private func needsNewestUsers(_ request: ClientRequest) -> Bool {
         guard context.applier.auth.isEnabled else {
-            if case .auth(.change(.authRoleGrantPermission, _)) = request.body { return context.quarantine == nil }
-            return false
+            guard case .auth(.change(let kind, _)) = request.body else { return false }
+            return (kind == .authRoleGrantPermission || kind == .authUserChangePassword) && context.quarantine == nil
         }
         // A read by a client with a certificate does not wait for a read index, so root can still save a snapshot after
         // the quorum is lost.
@@ -134,7 +134,8 @@ extension Member {
             try propose(kind, try context.withoutClearPassword(kind, message), request, address, deadline)
         case .auth(.authenticate(let command)):
             try propose(.authenticate, command.encoded, request, address, deadline)
-        case .auth(.localAdministrator): answer(request.body, to: address, of: request.caller, until: deadline)
+        case .auth(.localAdministrator), .auth(.writer):
+            answer(request.body, to: address, of: request.caller, until: deadline)
         case .auth(.userName): context.responses.answer(address, with: request.identity.user[...])
         case .auth(.identity): context.responses.answer(address, with: request.identity.encoded[...])
         case .auth(.visibleTenants):

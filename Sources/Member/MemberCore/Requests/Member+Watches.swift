@@ -17,13 +17,16 @@ extension Member {
         reportAccessChange()
         releasePublications(to: sink)
         quietSinks.note(feed, from: sink)
-        if context.applier.auth.isEnabled, case .revision(let id, .some, _) = feed {
+        var floor: Int64 = 0
+        if context.applier.auth.isEnabled, case .revision(let id, let range?, _) = feed {
             // Use the current auth revision, because a signed token may name a revision that this member has not
             // reached.
             let reader = ClientIdentity(user: request.identity.user, revision: context.applier.auth.revision)
             context.responses.report(.permitted(reader, id), to: sink)
+            floor = context.historyFloor(of: range, for: reader.user, above: context.applier.store.compactRevision) ?? 0
         }
-        let report: FeedMessage? = watches.receive(feed, from: sink, context.applier.store, header: context.header)
+        let report: FeedMessage? = watches.receive(
+            feed, from: sink, context.applier.store, header: context.header, floor: floor)
         reportTenants()
         if let report { context.responses.report(report, to: sink) }
     }

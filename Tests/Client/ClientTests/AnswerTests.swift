@@ -87,7 +87,7 @@ import Testing
     @Test func aRefusalCountsWithItsOwnCodeAndWithUnknown() async throws {
         let repeated: [EtcdError] = [
             .tooManyRequests, .noLeader, .notSupportedForLearner, .retryElsewhere, .notCapable, .proposalDropped,
-            .oldAuthRevision,
+            .oldAuthRevision, .memberMayNeedClearPassword,
         ]
         let forms = EtcdError.refusals.map { (sent: $0, meant: $0) } + EtcdError.variants
         try await withServer { put in

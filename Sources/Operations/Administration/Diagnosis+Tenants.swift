@@ -1,7 +1,8 @@
 internal import Base
+internal import MartletTenancy
 internal import MartletUsage
 
-// This extension has the rules of `martletctl doctor` about tenants. They read the metrics, which need no login.
+// This extension has the rules of `martletctl doctor` about tenants. Most read the metrics, which need no login.
 extension Examination {
     var tenantFindings: [Finding] {
         // All members have the same tenants and sizes, apart from their lag, so the one that is furthest speaks.
@@ -11,7 +12,7 @@ extension Examination {
         let hasTenants: Bool = newest.map { $0.tenantCount != 0 } ?? holdsTenantDefinitions
         var found: [Finding] = hasTenants ? unenforcedTenants : []
         if let newest { found += ignoredDefinitions(newest) + tenantsNearTheirLimit(newest) + limitsAboveQuota(newest) }
-        return found + tenantsWithoutRetention + tenantsWithoutReserve
+        return found + rolesThatReachOtherTenants + openPeerPorts + tenantsWithoutRetention + tenantsWithoutReserve
     }
 
     /// Whether some member knows tenants, and so enforces their limits.
@@ -24,6 +25,31 @@ extension Examination {
                 severity: .warning, check: "tenant-enforcement", subject: subject.name,
                 text: "runs etcd or a release of Martlet without tenants, so no tenant's limit holds for its clients",
                 remedy: "Upgrade it. Until then, leave it out of the tenants' endpoints.")
+        }
+    }
+
+    /// The findings about tenants whose roles have rights under other tenants' prefixes. Reading the roles needs root.
+    private var rolesThatReachOtherTenants: [Finding] {
+        guard let tenantRoles else {
+            // A member that serves no reads has a finding of its own.
+            let serving: [Subject] = subjects.filter { $0.status != nil && $0.readFailure == nil }
+            guard serving.contains(where: { $0.metrics?.tenantCount ?? 0 > 1 }) else { return [] }
+            return [
+                Finding(
+                    severity: .warning, check: "tenant-role", subject: "",
+                    text: "the tenants' roles could not be read, so it is unknown whether one reaches another tenant",
+                    remedy: "Run it again as root.")
+            ]
+        }
+        return tenantRoles.compactMap { (role: RolePermissions) -> Finding? in
+            guard let tenant = tenants[role.name] else { return nil }
+            let others: [Tenant] = role.tenantsReached(in: tenants, besides: tenant)
+            if others.isEmpty { return nil }
+            return Finding(
+                severity: .warning, check: "tenant-role", subject: "",
+                text: "the role of the tenant \(tenant.name) has rights to the keys of other tenants: "
+                    + others.map(\.name).joined(separator: ", "),
+                remedy: "Narrow it: \(role.narrowing(to: tenant, awayFrom: others).command)")
         }
     }
 

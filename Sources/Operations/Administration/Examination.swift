@@ -59,6 +59,10 @@ package struct Examination: Sendable {
     package var holdsKubernetes: Bool = false
     /// Whether the store has a key that is meant to define a tenant. Members that know tenants report them themselves.
     package var holdsTenantDefinitions: Bool = false
+    /// The tenants that the store defines. The table is empty if the user may not read the definitions.
+    var tenants: TenantTable = TenantTable()
+    /// The roles that have the tenants' names, or nil if they could not be read.
+    var tenantRoles: [RolePermissions]? = []
 
     package init() {}
 
@@ -107,13 +111,22 @@ package struct Examination: Sendable {
         }
         if let reader = first.first(where: { one in views.contains { $0.endpoint == one.endpoint && $0.serves } }) {
             holdsKubernetes = (try? await reader.client?.range((Data("compact_rev_key".utf8), Data())))?.count == 1
-            let definitions: Etcdserverpb_RangeResponse? = try? await reader.client?.range(
-                (Data(Tenant.definitionsPrefix), Data(Tenant.definitionsEnd))
-            ) { $0.countOnly = true }
-            holdsTenantDefinitions = definitions?.count ?? 0 > 0
+            if let client = reader.client { await readTenants(at: client) }
+        } else {
+            tenantRoles = nil
         }
         await readCertificates(
             at: members.isEmpty ? endpoints.map { [$0] } : members.map { $0.clientUrls + $0.peerUrls }, settings)
+    }
+
+    private mutating func readTenants(at client: EtcdClient) async {
+        do {
+            tenants = try await TenantDefinitions(at: client).table
+            holdsTenantDefinitions = !tenants.isEmpty || !tenants.ignored.isEmpty
+            tenantRoles = try await RolePermissions.read(all: tenants.tenants.map(\.name), at: client)
+        } catch {
+            tenantRoles = nil
+        }
     }
 
     /// Collects the expiry times of the members' certificates, and of the client's own files.

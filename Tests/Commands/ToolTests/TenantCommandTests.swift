@@ -35,7 +35,8 @@ import Testing
             let all = try #require(TenantReport(try await member.json("tenant list \(Self.root)")))
             #expect(all.tenants.map(\.tenant.name) == ["ann", "ci"])
             let own = try #require(TenantReport(try await member.json("tenant list --user ci:word")))
-            let expected = try Tenant(name: "ci", prefix: "/ci/", maxBytes: 4 << 30, writeRate: 1_500_000)
+            var expected = try Tenant(name: "ci", prefix: "/ci/", maxBytes: 4 << 30, writeRate: 1_500_000)
+            expected.historyFloor = 2
             #expect(own.tenants.map(\.tenant) == [expected] && own.tenants.map(\.bytes) == [10])
             #expect(try await member.ctl("tenant get ci --user ci:word").succeeded().contains("Keys: 1\n"))
             #expect(try await member.ctl("tenant get ann --user ci:word").status == 1)

@@ -32,7 +32,8 @@ struct TenantCommands: ParsableCommand {
         static let configuration: CommandConfiguration = .init(
             "tenant add NAME[:PASSWORD]", "Adds a tenant, and the role and the user of its name unless they exist.",
             """
-            It asks for the password of a new user. After an interruption, run it again.
+            It asks for the password of a new user. After an interruption, run it again. The new role cannot read \
+            the history that the prefix has had until now.
 
               martletctl tenant add ci --prefix=/ci/ --max-bytes=4GiB --write-rate=1MiB
             """)
@@ -40,6 +41,8 @@ struct TenantCommands: ParsableCommand {
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
         @Option(help: "The start of all its keys, such as /ci/.") var prefix: Bytes = Bytes([])
+        @Flag(help: "Accepts a prefix that ends in a letter or a digit: /ci also covers /circus/.")
+        var allowOpenPrefix: Bool = false
         @OptionGroup var limits: Limits
         @OptionGroup var newUser: NewUserOptions
 
@@ -47,8 +50,10 @@ struct TenantCommands: ParsableCommand {
             try session.requireFormat(.simple, .json)
             let (name, given): (String, String?) = try newUser.parse(try operands.only("tenant add takes one name"))
             let tenant: Tenant = try tenant(named: name)
-            let addition: TenantAddition = try await TenantAddition(tenant, at: try session.client)
+            let addition: TenantAddition = try await TenantAddition(
+                tenant, allowsOpenPrefix: allowOpenPrefix, at: try session.client)
             let password: String? = addition.needsUser ? try newUser.password(of: name, given: given) : nil
+            try await session.restrictPeersToMembers()
             let steps: [TenantAddition.Step] = try await addition.apply(password: password)
             let json: JSON = .fields(["name": .string(name), "created": .array(steps.map { .string($0.rawValue) })])
             try session.printer.show(nil, json: json) { output in
@@ -141,14 +146,14 @@ struct TenantCommands: ParsableCommand {
         static let configuration: CommandConfiguration = .init(
             "tenant remove NAME", "Removes a tenant with its user and role. Shows its plan, and asks.",
             """
-            The keys stay without --delete-keys. A user or a role that serves more than the tenant stays, too. After \
-            an interruption, run it again.
+            The keys stay without --delete-keys. A user or a role that serves more than the tenant stays, too, but \
+            the role loses the prefix. After an interruption, run it again.
             """)
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [Bytes] = []
         @Flag(help: "Also deletes all keys under its prefix.") var deleteKeys: Bool = false
-        @Flag(help: "Leaves its user and its role.") var keepUser: Bool = false
+        @Flag(help: "Leaves its user, and its role with the prefix.") var keepUser: Bool = false
         @Flag(help: "Shows the plan, and changes nothing.") var dryRun: Bool = false
         @Flag(help: "Does not ask.") var yes: Bool = false
 
@@ -177,9 +182,17 @@ struct TenantCommands: ParsableCommand {
                 case .keep(let reason): lines.append("  keep     the \(kind) \(tenant.name) (\(SafeText.line(reason)))")
                 }
             }
+            if removal.narrowsRole {
+                lines.append("  revoke   the rights of the role \(tenant.name) under \(SafeText.word(tenant.prefix))")
+            }
             let keys: String = "\(counted(removal.keyCount, "key")) under \(SafeText.word(tenant.prefix))"
             lines.append(deleteKeys ? "  delete   \(keys)" : "  keep     \(keys) (--delete-keys deletes them)")
-            if case .keep = removal.role { lines.append("The role's users keep their rights under the prefix.") }
+            guard keepUser, removal.role != .absent else { return lines }
+            lines.append("The role's users keep their rights under the prefix.")
+            if tenant.historyFloor > 0 {
+                lines.append(
+                    "They can then read its history before revision \(tenant.historyFloor), until that is compacted.")
+            }
             return lines
         }
     }

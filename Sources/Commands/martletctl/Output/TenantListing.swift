@@ -62,6 +62,7 @@ struct TenantListing {
             """
             Tenant: \(usage.tenant.name)
             Prefix: \(SafeText.word(usage.tenant.prefix))
+            History floor: \(usage.tenant.historyFloor > 0 ? String(usage.tenant.historyFloor) : "none")
             Size: \(Self.size(usage.bytes))
             Max bytes: \(Self.limit(usage.tenant.maxBytes))
             Keys: \(usage.keys)

@@ -17,21 +17,39 @@ package struct TenantAddition: Sendable {
     private let tenant: Tenant
     private let access: TenantAccess
     private let client: EtcdClient
+    /// Whether the tenant gets a history floor. It gets none if users already read the prefix through its role.
+    private var hidesHistory: Bool = true
 
     /// Plans the addition.
-    /// - Throws: ``AdministrationError`` if the tenant conflicts with another, or if adopting the role of its name
-    ///   would give the tenant's user rights outside the prefix, or another user rights under it.
-    package init(_ tenant: Tenant, at client: EtcdClient) async throws {
+    /// - Parameter allowsOpenPrefix: whether a new tenant's prefix may end in a letter or a digit.
+    /// - Throws: ``AdministrationError`` if the tenant conflicts with another, if another tenant's role has rights
+    ///   under the prefix, or if adopting the role of its name would give the tenant's user rights outside the prefix,
+    ///   or another user rights under it.
+    package init(_ tenant: Tenant, allowsOpenPrefix: Bool = false, at client: EtcdClient) async throws {
         self.tenant = tenant
         self.client = client
         let definitions: TenantDefinitions = try await TenantDefinitions(at: client)
-        _ = try definitions.lacks(tenant)
+        let isNew: Bool = try definitions.lacks(tenant)
+        if isNew, !allowsOpenPrefix { try Self.requireSeparator(after: tenant.prefixText) }
         access = try await TenantAccess(of: tenant, at: client)
         try await refuseToSpreadRights()
-        warnings = try await findWarnings(definitions.table)
+        if access.roleCoversPrefix {
+            hidesHistory = access.userHasRole ? false : try await access.otherUsersOfRole().isEmpty
+        }
+        let isComplete: Bool = !isNew && access.roleCoversPrefix && access.userHasRole
+        warnings = try await checkOtherRoles(definitions.table, isComplete: isComplete)
+        warnings += try await findWarnings(definitions.table)
     }
 
     package var needsUser: Bool { !access.hasUser }
+
+    private static func requireSeparator(after prefix: String) throws {
+        guard let last = prefix.last, last.isLetter || last.isNumber else { return }
+        throw AdministrationError(
+            "the prefix \(prefix.debugDescription) ends in a letter or a digit, so the tenant would also get keys such "
+                + "as \((prefix + "-other/key").debugDescription); end it with a separator, as in "
+                + "\((prefix + "/").debugDescription), or confirm it with --allow-open-prefix")
+    }
 
     private func refuseToSpreadRights() async throws {
         let name: String = tenant.name
@@ -43,18 +61,43 @@ package struct TenantAddition: Sendable {
         if !access.roleCoversPrefix, let user = try await access.otherUsersOfRole().first {
             throw AdministrationError(
                 "the role \(name) exists, and its user \(user.debugDescription) would get the tenant's keys; choose "
-                    + "another name, or first give the role the prefix with `role grant-permission`")
+                    + "another name, or take the role from its users with `user revoke-role`, or give it the prefix "
+                    + "and all its history with `role grant-permission`")
         }
+    }
+
+    /// Refuses a prefix under which another tenant's role has rights, and returns warnings about the other roles there.
+    /// - Parameter isComplete: whether the addition changes nothing. A refusal would then protect no key.
+    private func checkOtherRoles(_ table: TenantTable, isComplete: Bool) async throws -> [String] {
+        let roles: [RolePermissions] = try await access.otherRolesOnPrefix()
+        let ofNoTenant: [String] = roles.map(\.name).filter { table[$0] == nil }
+        var warnings: [String] = []
+        if !ofNoTenant.isEmpty {
+            warnings.append("Other roles also have rights under the prefix: \(ofNoTenant.joined(separator: ", ")).")
+        }
+        let commands: [String] = roles.compactMap { role in
+            table[role.name].map { role.narrowing(to: $0, awayFrom: [tenant]).command }
+        }
+        if commands.isEmpty { return warnings }
+        let names: String = roles.map(\.name).filter { table[$0] != nil }.joined(separator: ", ")
+        let command: String = commands.joined(separator: " && ")
+        guard isComplete else {
+            throw AdministrationError(
+                "other tenants' roles have rights under the prefix: \(names); first narrow them:\n  \(command)")
+        }
+        return warnings + ["Other tenants' roles have rights under the prefix: \(names). To narrow them: \(command)"]
     }
 
     private func findWarnings(_ table: TenantTable) async throws -> [String] {
         var warnings: [String] = []
         if access.roleReachesOutside { warnings.append("The role \(tenant.name) also has rights outside the prefix.") }
+        if let role = access.role, case let others = role.tenantsReached(in: table, besides: tenant), !others.isEmpty {
+            warnings.append(
+                "That includes the keys of other tenants: \(others.map(\.name).joined(separator: ", ")). To narrow "
+                    + "the role: \(role.narrowing(to: tenant, awayFrom: others).command)")
+        }
         if case let roles = access.otherRolesOfUser, !roles.isEmpty {
             warnings.append("The user \(tenant.name) also has other roles: \(roles.joined(separator: ", ")).")
-        }
-        if case let roles = try await access.otherRolesOnPrefix(besides: table), !roles.isEmpty {
-            warnings.append("Other roles also have rights under the prefix: \(roles.joined(separator: ", ")).")
         }
         // etcd 3.4 lacks this call.
         let status: Etcdserverpb_AuthStatusResponse? = try await TenantAccess.unless(.anyUnknownMethod) {
@@ -73,8 +116,9 @@ package struct TenantAddition: Sendable {
     package func apply(password: String?) async throws -> [Step] {
         let name: String = tenant.name
         var steps: [Step] = []
-        // The definition comes first, so that the loser of a race for a prefix gets no right to the winner's keys.
-        if try await TenantDefinitions.add(tenant, at: client) { steps.append(.definition) }
+        // The definition comes first, so that the loser of a race for a prefix gets no right to the winner's keys,
+        // and every member that knows the role's new right also knows the history floor.
+        if try await TenantDefinitions.add(tenant, hidesHistory: hidesHistory, at: client) { steps.append(.definition) }
         // The role or the user may exist by now, because the same addition may run twice at once.
         if !access.hasRole, try await TenantAccess.unless(.roleExists, { try await client.addRole(name) }) != nil {
             steps.append(.role)

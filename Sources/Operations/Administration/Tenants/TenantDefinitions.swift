@@ -18,10 +18,7 @@ package struct TenantDefinitions: Sendable {
             (Data(Tenant.definitionsPrefix), Data(Tenant.definitionsEnd)))
         rows = response.kvs
         revision = response.header.revision
-        definitions = rows.map {
-            TenantTable.Definition(
-                key: Array($0.key), value: Array($0.value), created: $0.createRevision, hasLease: $0.lease != 0)
-        }
+        definitions = rows.map { TenantTable.Definition($0) }
         table = TenantTable(definitions)
     }
 
@@ -42,7 +39,9 @@ package struct TenantDefinitions: Sendable {
     /// - Throws: ``AdministrationError`` if it conflicts with a stored definition.
     func lacks(_ tenant: Tenant) throws -> Bool {
         if let present = try self.tenant(named: tenant.name) {
-            guard present != tenant else { return false }
+            var wanted: Tenant = tenant
+            wanted.historyFloor = present.historyFloor
+            guard present != wanted else { return false }
             let difference: String = present.prefix == tenant.prefix ? "other limits" : "another prefix"
             throw AdministrationError(
                 "the tenant \(tenant.name) exists with \(difference); `tenant update` changes limits, and a new prefix "
@@ -59,34 +58,41 @@ package struct TenantDefinitions: Sendable {
         return true
     }
 
-    /// Stores the definition of a new tenant. Returns false if the same definition exists.
-    static func add(_ tenant: Tenant, at client: EtcdClient) async throws -> Bool {
+    /// Stores the definition of a new tenant. Returns false if one with the same prefix and limits exists.
+    /// - Parameter hidesHistory: whether the tenant's history floor becomes the present, even if the tenant exists.
+    static func add(_ tenant: Tenant, hidesHistory: Bool, at client: EtcdClient) async throws -> Bool {
         while true {
             let present: TenantDefinitions = try await TenantDefinitions(at: client)
-            guard try present.lacks(tenant) else { return false }
-            if try await present.put(tenant.encoded, at: tenant.key, by: client) { return true }
+            let isNew: Bool = try present.lacks(tenant)
+            guard isNew || hidesHistory else { return false }
+            var new: Tenant = tenant
+            // The floor lies after the revision that was read, which may be the one that deleted a predecessor's keys.
+            if hidesHistory { new.historyFloor = present.revision + 1 }
+            if try await present.put(new, by: client) { return isNew }
         }
     }
 
     /// Replaces a tenant's definition with what `change` makes of it, and returns the result.
-    /// - Parameter change: returns a tenant with the same name and prefix. It may be called several times.
+    /// - Parameter change: returns a tenant with the same name and prefix. It may be called several times. The
+    ///   history floor stays, whatever it returns.
     package static func update(
         _ name: String, at client: EtcdClient, _ change: (Tenant) throws -> Tenant
     ) async throws -> Tenant {
         while true {
             let present: TenantDefinitions = try await TenantDefinitions(at: client)
-            guard let old = try present.tenant(named: name), let row = present.row(at: old.key) else {
+            guard let old = try present.tenant(named: name) else {
                 throw AdministrationError("there is no tenant \(name.debugDescription)")
             }
-            let new: Tenant = try change(old)
+            var new: Tenant = try change(old)
+            new.historyFloor = old.historyFloor
             if new == old { return new }
-            let value: [UInt8] = try encode(new, replacing: old, storedAs: row.value)
-            if try await present.put(value, at: old.key, by: client) { return new }
+            if try await present.put(new, by: client) { return new }
         }
     }
 
     /// Encodes `new` with the stored fields that this release does not know, which a later release may have written.
-    private static func encode(_ new: Tenant, replacing old: Tenant, storedAs stored: Data) throws -> [UInt8] {
+    private func encode(_ new: Tenant) throws -> [UInt8] {
+        guard let old = table[new.name], let stored = row(at: new.key)?.value else { return new.encoded }
         let fields: [JSON.Member] = try JSON.parse(new.encoded).members ?? []
         let known: [String] = (fields + (try JSON.parse(old.encoded).members ?? [])).map(\.name)
         let unknown: [JSON.Member] = (try JSON.parse(stored).members ?? []).filter { !known.contains($0.name) }
@@ -94,7 +100,9 @@ package struct TenantDefinitions: Sendable {
     }
 
     /// Writes a definition, and returns true, unless any was written or this one was deleted since they were read.
-    private func put(_ value: [UInt8], at key: [UInt8], by client: EtcdClient) async throws -> Bool {
+    private func put(_ tenant: Tenant, by client: EtcdClient) async throws -> Bool {
+        let key: [UInt8] = tenant.key
+        let value: [UInt8] = try encode(tenant)
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = [
             .with {

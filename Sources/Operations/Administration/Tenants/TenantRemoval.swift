@@ -22,17 +22,20 @@ package struct TenantRemoval: Sendable {
     package let reasonToIgnore: String?
     package private(set) var user: Fate = .absent
     package private(set) var role: Fate = .absent
+    /// Whether the role stays, and loses its rights under the prefix.
+    package var narrowsRole: Bool { narrowing != nil }
     /// The number of keys under the tenant's prefix while the plan is made.
     package private(set) var keyCount: Int = 0
     package let deletesKeys: Bool
     private let keepsUser: Bool
+    private var narrowing: RoleNarrowing?
     private let modRevision: Int64
     private let client: EtcdClient
 
     /// Plans the removal, and changes nothing.
     /// - Parameters:
     ///   - name: the bytes after ``Tenant/definitionsPrefix``, which need not be a valid name.
-    ///   - keepsUser: whether the user and the role stay, even if they serve the tenant alone.
+    ///   - keepsUser: whether the user and the role stay with all their rights, even if they serve the tenant alone.
     package init(of name: [UInt8], deletesKeys: Bool, keepsUser: Bool, at client: EtcdClient) async throws {
         self.deletesKeys = deletesKeys
         self.keepsUser = keepsUser
@@ -40,7 +43,7 @@ package struct TenantRemoval: Sendable {
         key = Tenant.definitionsPrefix + name
         let text: String = String(decoding: name, as: UTF8.self)
         let definitions: TenantDefinitions = try await TenantDefinitions(at: client)
-        guard let row = definitions.row(at: key) else {
+        guard key != PeerRestriction.key, let row = definitions.row(at: key) else {
             throw AdministrationError("there is no tenant \(text.debugDescription)")
         }
         modRevision = row.modRevision
@@ -51,10 +54,10 @@ package struct TenantRemoval: Sendable {
             throw AdministrationError("the definition is ignored, so no keys are its own; leave out --delete-keys")
         }
         keyCount = try await client.page(.prefix(ByteString(bytes: tenant.prefix)), limit: 0).count
-        try await decideFates(try await TenantAccess(of: tenant, at: client))
+        try await decideFates(try await TenantAccess(of: tenant, at: client), of: tenant)
     }
 
-    private mutating func decideFates(_ access: TenantAccess) async throws {
+    private mutating func decideFates(_ access: TenantAccess, of tenant: Tenant) async throws {
         func fate(usedBy others: [String], _ reason: String) -> Fate {
             if keepsUser { return .keep(reason: "as asked") }
             if access.roleReachesOutside { return .keep(reason: "the role has rights outside the prefix") }
@@ -62,6 +65,10 @@ package struct TenantRemoval: Sendable {
         }
         if access.hasUser { user = fate(usedBy: access.otherRolesOfUser, "it has other roles") }
         if access.hasRole { role = fate(usedBy: try await access.otherUsersOfRole(), "other users have it") }
+        // Otherwise the users of a role that stays could use the keys of the prefix's next tenant.
+        if !keepsUser, role != .delete, let permissions = access.role, permissions.reaches(tenant) {
+            narrowing = permissions.narrowing(without: tenant)
+        }
     }
 
     /// Deletes what the plan names.
@@ -72,9 +79,9 @@ package struct TenantRemoval: Sendable {
         let now: TenantRemoval = try await TenantRemoval(
             of: Array(key.dropFirst(Tenant.definitionsPrefix.count)), deletesKeys: deletesKeys, keepsUser: keepsUser,
             at: client)
-        guard now.modRevision == modRevision, now.tenant == tenant, now.user == user, now.role == role else {
-            throw changed
-        }
+        guard now.modRevision == modRevision, now.tenant == tenant, now.user == user, now.role == role,
+            now.narrowsRole == narrowsRole
+        else { throw changed }
         var request: Etcdserverpb_TxnRequest = Etcdserverpb_TxnRequest()
         request.compare = [.modRevision(of: Data(key), is: modRevision)]
         request.success = [.with { $0.requestDeleteRange.key = Data(key) }]
@@ -82,6 +89,7 @@ package struct TenantRemoval: Sendable {
             // The access ends first, so that the tenant's clients write no key after the others are deleted.
             if user == .delete { try await client.deleteUser(tenant.name) }
             if role == .delete { try await client.deleteRole(tenant.name) }
+            try await now.narrowing?.apply(at: client)
             if deletesKeys {
                 request.success.append(
                     .with {

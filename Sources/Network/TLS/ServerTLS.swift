@@ -84,7 +84,7 @@ package final class ServerTLS: Sendable {
                     () throws(TLSSetupError) in try files.revocationList()
                 }
             check = CertificateCheck(
-                settings, revoked: list.map { RevocationWatch($0, logger: logger) },
+                settings, revoked: RevocationWatch(list, logger: logger),
                 names: settings.checksClientAddress ? names : nil)
         } else {
             check = nil
@@ -95,15 +95,15 @@ package final class ServerTLS: Sendable {
     /// after the peer has passed the checks.
     package func install(on channel: any Channel) throws {
         let pipeline = channel.pipeline.syncOperations
-        guard let check, let verifier = verifier?.latest() else {
+        guard let check, let verifier else {
             try pipeline.addHandler(NIOSSLServerHandler(context: prepared.latest().context))
             return try pipeline.addHandler(HandshakeGuard(side: side, check: nil, logger: logger))
         }
-        let prepared: PreparedContext = try context(naming: verifier.authorities)
+        let chain = VerifiedChain(trusting: verifier)
+        let prepared: PreparedContext = try context(naming: chain.verifier.authorities)
         // Prevent TLS session resumption, which skips verification although a certificate may have expired or been
         // revoked since. Sessions are stored in the TLS context, so a client that offers one gets a new, empty context.
         // All other clients share one context, because creating one is slow with many authorities.
-        let chain = VerifiedChain(verifier)
         let allowsTLS13 = prepared.configuration.maximumTLSVersion == .tlsv13
         let reader = ClientHelloInspector(allowsTLS13: allowsTLS13) { [self] hello in
             if hello != .new { ownContexts.add(1, ordering: .relaxed) }
@@ -136,7 +136,7 @@ package final class ServerTLS: Sendable {
 
     /// Returns the reload status of the TLS files, and begins to reload the files that have changed.
     package func reload() -> [ReloadStatus] {
-        [prepared.status(), verifier?.status(), check?.revoked?.list.status()].compactMap { $0 }
+        [prepared.status(), verifier?.status(), check?.revoked?.list?.status()].compactMap { $0 }
     }
 
     /// Whether clients need a certificate issued by a trusted authority.

@@ -31,7 +31,7 @@ package struct CertificateCheck: Sendable {
         let address: SocketAddress? = channel.remoteAddress
         let eventLoop: any EventLoop = channel.eventLoop
         guard let revoked else { return checkNames(in: certificate, from: address, on: eventLoop) }
-        return revoked.admit(channel, showing: chain?.certificates ?? [certificate], verifiedBy: chain?.verifier)
+        return revoked.admit(channel, showing: chain?.certificates ?? [certificate], verifiedAs: chain)
             .flatMap { checkNames(in: certificate, from: address, on: eventLoop) }
     }
 

@@ -14,7 +14,7 @@ internal import SwiftASN1
 ///
 /// The TLS libraries cannot be used for this: BoringSSL's verifier refuses chains that etcd accepts, and
 /// swift-certificates cannot read certificates that are signed with RSA-PSS.
-package struct ChainVerifier: Sendable {
+package final class ChainVerifier: Sendable {
     /// The extended key usage that the peer's certificate must allow.
     package enum Purpose: Sendable {
         case server, client
@@ -57,7 +57,8 @@ package struct ChainVerifier: Sendable {
 
     private struct Search {
         let shown: [X509Certificate]
-        let time: Int
+        /// The time at which the certificates must be valid, or nil if their dates do not matter.
+        let time: Int?
         var signatures: Int = 0
         /// The error to report if no valid chain is found. It is the reason why the last correctly signed chain was
         /// rejected, if there was one.
@@ -65,14 +66,16 @@ package struct ChainVerifier: Sendable {
     }
 
     /// Throws unless the peer's certificate has a valid chain to a trusted authority.
-    /// - Parameter shown: the peer's own certificate, followed by the intermediates that it has sent.
-    func verify(_ shown: [NIOSSLCertificate]) throws(TLSHandshakeError) {
+    /// - Parameters:
+    ///   - shown: the peer's own certificate, followed by the intermediates that it has sent.
+    ///   - checksDates: whether the chain must be valid now.
+    func verify(_ shown: [NIOSSLCertificate], checksDates: Bool = true) throws(TLSHandshakeError) {
         guard let certificates = try? shown.map({ try X509Certificate($0.toDERBytes()) }), let leaf = certificates.first
         else { throw TLSHandshakeError("tls: failed to parse certificate") }
         guard leaf.hasAcceptedKeySize else {
             throw TLSHandshakeError("tls: the certificate's RSA key has fewer than 1024 or more than 8192 bits")
         }
-        var search: Search = Search(shown: Array(certificates.dropFirst()), time: now())
+        var search: Search = Search(shown: Array(certificates.dropFirst()), time: checksDates ? now() : nil)
         if let fault = fault(of: leaf, at: search.time) {
             search.obstacle = fault
         } else if trusted[leaf.subject]?.contains(where: { $0.encoded == leaf.encoded }) == true
@@ -106,9 +109,9 @@ package struct ChainVerifier: Sendable {
         return false
     }
 
-    private func fault(of certificate: X509Certificate, at time: Int) -> String? {
+    private func fault(of certificate: X509Certificate, at time: Int?) -> String? {
         if certificate.hasUnknownCriticalExtension { return "unhandled critical extension" }
-        guard certificate.validity.start <= time, time <= certificate.validity.end else {
+        if let time, time < certificate.validity.start || certificate.validity.end < time {
             return "certificate has expired or is not yet valid"
         }
         return certificate.allows(purpose.identifier) ? nil : "certificate specifies an incompatible key usage"

@@ -124,15 +124,14 @@ package final class ClientTLS: Sendable {
         let name = Self.serverNameIndication(for: host)
         var check = check
         let (context, trusted) = try files()
-        let verifier: ChainVerifier? = trusted?.latest()
-        guard verifiesServers, let verifier else {
+        guard verifiesServers, let trusted else {
             return try pipeline.addHandlers(
                 NIOSSLClientHandler(context: context.latest().context, serverHostname: name),
                 HandshakeGuard(side: .client, check: check, logger: logger, verified: verified),
                 LateRefusalHandler(), position: .first)
         }
         check.host = host
-        let chain = VerifiedChain(verifier)
+        let chain = VerifiedChain(trusting: trusted)
         try pipeline.addHandlers(
             NIOSSLClientHandler(
                 context: context.latest().context, serverHostname: name, customVerificationCallback: chain.verify),

@@ -5,7 +5,7 @@ import NIOCore
 import TestSupport
 import Testing
 
-/// A changed revocation list closes the open connections of the certificates that it revokes, and no others.
+/// A changed revocation list or CA file closes the open connections of the certificates that it revokes, and no others.
 @Suite(.serialized, .needsOwnProcess) struct OpenConnectionTests {
     /// Returns whether the server still receives what is sent on an open connection.
     private func reaches(_ server: EchoServer, over channel: any Channel) async -> Bool {
@@ -29,6 +29,23 @@ import Testing
             try await withConnection(to: server.port, client(files.settings())) { good, _ in
                 try await withConnection(to: server.port, client(files.settings(pair))) { bad, _ in
                     try files.concatenate([full], as: "lists")
+                    #expect(await becomesTrue { !bad.isActive })
+                }
+                #expect(await reaches(server, over: good))
+            }
+            await server.close()
+        }
+    }
+
+    @Test func theClientsOfARemovedAuthorityLoseTheirConnections() async throws {
+        try await TLSFiles.with("removal of an authority") { files in
+            let other = try #require(await TestAuthority.make(in: files.directory, name: "other", for: "two CAs"))
+            let pair = try await other.issue("app", commonName: "app")
+            let path = try files.concatenate([files.authority.certificate, other.certificate], as: "trusted")
+            let server = try await echoServer(files.settings { $0.trustedCAFile = path })
+            try await withConnection(to: server.port, client(files.settings())) { good, _ in
+                try await withConnection(to: server.port, client(files.settings(pair))) { bad, _ in
+                    try files.concatenate([files.authority.certificate], as: "trusted")
                     #expect(await becomesTrue { !bad.isActive })
                 }
                 #expect(await reaches(server, over: good))

@@ -24,6 +24,10 @@ final class PeerAdmission {
     /// until it is restarted, and it must stay in the quorum so that a mistyped `member update` can be corrected.
     private var urls: [MemberID: Set<String>] = [:]
     private var admitted: [ObjectIdentifier: (channel: any Channel, names: CertificateNames)] = [:]
+    /// The admitted connections that carry a member's raft stream, and that the rule would refuse.
+    private var unfitStreams: Set<ObjectIdentifier> = [] {
+        didSet { rule.wouldRefuseStream = !unfitStreams.isEmpty }
+    }
     /// Whether this member's store has the record that requests the rule.
     private(set) var isRecorded: Bool = false
     /// Whether a peer has the record. A new member relies on this until it has received the record itself.
@@ -112,8 +116,17 @@ final class PeerAdmission {
             return false
         }
         admitted[id] = (channel, names)
-        channel.closeFuture.assumeIsolated().whenComplete { [weak self] _ in self?.admitted[id] = nil }
+        channel.closeFuture.assumeIsolated().whenComplete { [weak self] _ in
+            self?.admitted[id] = nil
+            self?.unfitStreams.remove(id)
+        }
         return true
+    }
+
+    /// Notes that an admitted connection carries the raft stream of a member.
+    func noteStream(on channel: any Channel) {
+        let id = ObjectIdentifier(channel)
+        if let names = admitted[id]?.names, !belongsToMember(names) { unfitStreams.insert(id) }
     }
 
     private func belongsToMember(_ names: CertificateNames) -> Bool { names.match(oneOf: urls.values.joined()) }

@@ -179,6 +179,7 @@ final class PeerServerHandler: ChannelInboundHandler, RemovableChannelHandler {
         context.writeAndFlush(wrapOutboundOut(.head(head)), promise: nil)
         let stream = OutgoingStream(kind, takesCalls: takesCalls, channel: context.channel, bodyEncoder: bodyEncoder)
         state = .stream(stream, peer)
+        core.admission?.noteStream(on: context.channel)
         peer.attach(stream)
     }
 

@@ -9,6 +9,7 @@ package final class PeerPortRule: Sendable {
     private let clients: ServerTLS?
     private let hasAllowList: Bool
     private let requested: Atomic<Bool> = Atomic(false)
+    private let refusesStream: Atomic<Bool> = Atomic(false)
 
     /// - Parameters:
     ///   - peers: the TLS of the peer port, or nil if it has none.
@@ -33,6 +34,13 @@ package final class PeerPortRule: Sendable {
     package var isRequested: Bool {
         get { requested.load(ordering: .relaxed) }
         set { requested.store(newValue, ordering: .relaxed) }
+    }
+
+    /// Whether a member's raft stream has arrived with a certificate that the rule would refuse, and is still open.
+    /// That certificate need not be the member's own, if a proxy between the members ends their TLS.
+    package var wouldRefuseStream: Bool {
+        get { refusesStream.load(ordering: .relaxed) }
+        set { refusesStream.store(newValue, ordering: .relaxed) }
     }
 
     package var isEnforced: Bool { isRequested && isNeeded }

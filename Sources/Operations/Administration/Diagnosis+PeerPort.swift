@@ -1,5 +1,16 @@
-// This extension has the rule of `martletctl doctor` for peer ports at which a tenant may pass as a member.
+// This extension has the rules of `martletctl doctor` about the certificates that the peer ports admit.
 extension Examination {
+    /// The findings about members that the restricted peer ports will refuse when they next connect.
+    var refusedPeerCertificates: [Finding] {
+        subjects.filter { $0.metrics?["martlet_tls_peer_certificate_refused"] == 1 }.map { subject in
+            Finding(
+                severity: .warning, check: "peer-certificate", subject: subject.name,
+                text: "has a peer certificate that is not valid for its peer URL, so the other members may refuse it "
+                    + "after a restart",
+                remedy: "Before you restart any member, issue the certificate for the host of that URL.")
+        }
+    }
+
     /// The findings about members that have tenants, and admit any certificate of a CA that may sign for clients.
     var openPeerPorts: [Finding] {
         subjects.compactMap { subject in

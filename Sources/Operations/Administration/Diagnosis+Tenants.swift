@@ -12,7 +12,8 @@ extension Examination {
         let hasTenants: Bool = newest.map { $0.tenantCount != 0 } ?? holdsTenantDefinitions
         var found: [Finding] = hasTenants ? unenforcedTenants : []
         if let newest { found += ignoredDefinitions(newest) + tenantsNearTheirLimit(newest) + limitsAboveQuota(newest) }
-        return found + rolesThatReachOtherTenants + openPeerPorts + tenantsWithoutRetention + tenantsWithoutReserve
+        found += rolesThatReachOtherTenants + openPeerPorts + refusedPeerCertificates
+        return found + tenantsWithoutRetention + tenantsWithoutReserve
     }
 
     /// Whether some member knows tenants, and so enforces their limits.
@@ -24,7 +25,8 @@ extension Examination {
             return Finding(
                 severity: .warning, check: "tenant-enforcement", subject: subject.name,
                 text: "runs etcd or a release of Martlet without tenants, so no tenant's limit holds for its clients",
-                remedy: "Upgrade it. Until then, leave it out of the tenants' endpoints.")
+                remedy: "Upgrade it. Until then, leave it out of the tenants' endpoints. If tenants have certificates "
+                    + "of the members' CA, also start it with --peer-cert-allowed-cn.")
         }
     }
 

@@ -67,7 +67,7 @@ struct MemberTLS {
         reports.others = { [peers, metrics, dialling] in
             (peers?.reload() ?? []) + (metrics?.reload() ?? []) + dialling.reload()
         }
-        reports.peerPortAdmitsClients = { [peerPortRule] in peerPortRule.admitsClients }
+        reports.peerPortRule = peerPortRule
         reports.ownPeerNames = { [dialling] in dialling.ownNames }
         return reports
     }

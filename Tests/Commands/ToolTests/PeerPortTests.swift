@@ -132,6 +132,26 @@ import Testing
         }
     }
 
+    /// A proxy that ends the members' TLS has the same effect: what arrives is not the member's present certificate.
+    @Test func theCertificatesOfOpenStreamsMustPassToo() async throws {
+        try await withSite { site in
+            let own = try await site.authority.issue("own", commonName: "member", names: [])
+            let flags = ["--peer-client-cert-file", own.certificate, "--peer-client-key-file", own.key]
+            var servers = try await site.start([site.options(1), site.options(2, flags)])
+            // A member logs four streams: it reads two, and writes two.
+            try await eventually { servers[1].log.ranges(of: "established TCP streaming connection").count >= 4 }
+            _ = try await site.authority.issue("own", commonName: "member", names: ["IP:127.0.0.2"])
+            let addition = try await site.ctl(Self.addition, at: servers[0])
+            #expect(addition.errorText.contains("reach each other with a certificate that is valid for no peer URL"))
+            #expect(try await site.status(at: servers[0]) == 200)
+
+            await servers[1].crash()
+            servers[1] = try await TestServer.start(site.program, servers[1].options)
+            #expect(try await site.ctl(Self.addition, at: servers[0]).errorText.contains("peer ports now admit only"))
+            for server in servers { await server.crash() }
+        }
+    }
+
     @Test func aMemberJoinsAndAnAllowListUndoesAnUnfitRenewal() async throws {
         try await withSite { site in
             let own = try await site.authority.issue("own", commonName: "member", names: ["IP:127.0.0.2"])
@@ -146,8 +166,10 @@ import Testing
             try await site.ctl("put k 1", at: second).succeeded()
             #expect(try await site.status(at: second) == 401)
 
+            #expect(try await !site.ctl("doctor -w json", at: first).text.contains("peer-certificate"))
             _ = try await site.authority.issue("own", commonName: "member", names: [])
             try await eventually { second.log.contains(Self.ownWarning) }
+            #expect(try await site.ctl("doctor -w json", at: first).text.contains("peer-certificate"))
             await second.crash()
             second = try TestServer(site.program, all[1])
             try await eventually { first.log.contains("not valid for any member's peer URL") }

@@ -2,6 +2,7 @@ internal import Base
 package import Logging
 internal import MartletEtcdProto
 internal import MartletMemberCore
+internal import MartletTLS
 package import NIOCore
 internal import NIOHTTP1
 package import Platform
@@ -200,7 +201,9 @@ package struct HTTPEndpoints: Sendable {
                 member: statistics, calls: calls, health: health, process: processStatistics(),
                 serverVersion: serverVersion)
             page.tlsFiles = tlsFiles.all
-            page.peerPortAdmitsClients = tlsFiles.peerPortAdmitsClients()
+            page.peerPortAdmitsClients = tlsFiles.peerPortRule?.admitsClients ?? false
+            page.isPeerCertificateRefused =
+                tlsFiles.peerPortRule?.isEnforced == true && !tlsFiles.isOwnCertificateValid(for: statistics)
             page.showsKeys = showingKeys && !statistics.isAuthEnabled
             return HTTPResponse(200, ["Content-Type": Self.metricsType], page.text)
         }

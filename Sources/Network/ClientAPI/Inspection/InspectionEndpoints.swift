@@ -120,11 +120,11 @@ struct InspectionEndpoints {
             service.eventLoop.assumeIsolated().execute {
                 service.statistics().assumeIsolated().whenComplete { result in
                     guard case .success(let member?) = result else { return end(.failure(.timeout)) }
-                    let urls: [String] = member.members.first { $0.id == member.memberID }?.peerURLs ?? []
                     let report = PeerPortReport(
                         memberID: member.memberID, clusterID: member.clusterID,
-                        admitsClients: tlsFiles.peerPortAdmitsClients(),
-                        certificatePasses: tlsFiles.ownPeerNames()?.match(oneOf: urls) ?? false)
+                        admitsClients: tlsFiles.peerPortRule?.admitsClients ?? false,
+                        certificatePasses: tlsFiles.isOwnCertificateValid(for: member),
+                        callersPass: tlsFiles.peerPortRule?.wouldRefuseStream != true)
                     end(.success(report.json))
                 }
             }

@@ -8,6 +8,10 @@ extension MetricsPage {
             "1 if the peer port admits every certificate of a CA that may also sign for clients.",
             peerPortAdmitsClients ? 1 : 0)
         out.gauge(
+            "martlet_tls_peer_certificate_refused",
+            "1 if the peer ports are restricted, and this member's certificate is not valid for its peer URL.",
+            isPeerCertificateRefused ? 1 : 0)
+        out.gauge(
             "martlet_tls_reloads_failing", "Certificates, CA files and revocation lists that cannot be reloaded now.",
             Double(tlsFiles.count { $0.error != nil }))
         for status in tlsFiles {

@@ -17,6 +17,8 @@ package struct MetricsPage: Sendable {
     package var tlsFiles: [ReloadStatus] = []
     /// Whether a client's certificate may pass at the peer port as a member's.
     package var peerPortAdmitsClients: Bool = false
+    /// Whether the peer ports are restricted, and this member's certificate is not valid for its peer URL.
+    package var isPeerCertificateRefused: Bool = false
     /// Whether labels may show key prefixes, because the client that scrapes the page may read all keys anyway.
     package var showsKeys: Bool = false
 

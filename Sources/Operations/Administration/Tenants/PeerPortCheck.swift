@@ -8,7 +8,7 @@ internal import SwiftProtobuf
 /// Asks the members to admit only each other's certificates at their peer ports, if that is needed and safe.
 ///
 /// It is needed if a client's certificate may pass at some member's peer port. It is safe if every member reports that
-/// its own certificate is valid for its peer URL, because the others would refuse it otherwise.
+/// its own certificate is valid for its peer URL, and that the other members' streams reach it with such certificates.
 package enum PeerPortCheck {
     package enum Outcome: Sendable, Equatable {
         /// No member has reported that a client's certificate may pass, for example because the restriction holds.
@@ -34,6 +34,12 @@ package enum PeerPortCheck {
         if !known.isEmpty, !known.contains(where: \.admitsClients) { return .notNeeded }
         let obstacles: [String] = members.indices.compactMap { obstacle(members[$0], matched[$0], answers[$0]) }
         guard obstacles.isEmpty, let clusterID = known.first?.clusterID else { return .prevented(obstacles) }
+        guard known.allSatisfy(\.callersPass) else {
+            let obstacle: String =
+                "members reach each other with a certificate that is valid for no peer URL, such as that of a proxy "
+                + "between them, or a former one on a connection that lasts until its member is restarted"
+            return .prevented([obstacle])
+        }
         let value: [UInt8] = PeerRestriction(clusterID: clusterID).encoded
         try await client.put(ByteString(bytes: PeerRestriction.key), ByteString(bytes: value))
         return .restricted

@@ -48,8 +48,8 @@ import Testing
         "martlet_quota_filling_prefix_bytes",
         // Those of tenants, which `TenantInspectionTests` moves.
         "martlet_tenants", "martlet_tenants_ignored",
-        // That of a peer port with TLS, which `PeerPortTests` moves.
-        "martlet_tls_peer_port_admits_clients",
+        // Those of a peer port with TLS, which `PeerPortTests` moves.
+        "martlet_tls_peer_port_admits_clients", "martlet_tls_peer_certificate_refused",
         // Moments.
         "etcd_debugging_mvcc_slow_watcher_total", "etcd_mvcc_db_open_read_transactions",
         "etcd_server_proposals_pending", "etcd_server_snapshot_apply_in_progress_total", "martlet_disk_backlog_bytes",

@@ -212,7 +212,7 @@ package enum FlagTable {
                 "Type of auth tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m."),
             .text(
                 "initial-root-password-file", "", \.initialRootPasswordFile,
-                "File with a password for the user root: enables authentication, but undoes no auth disable."),
+                "File with a password for the user root: enables authentication, unless this member has seen it on."),
             .unsigned(
                 "bcrypt-cost", "10", \.bcryptCost,
                 "bcrypt cost for hashing passwords, 4 to 31; each step doubles the time."),

@@ -31,6 +31,8 @@ package struct Invocation {
     package private(set) var operands: [[UInt8]] = []
     /// The number of operands before `--`, or nil if there is no `--`.
     package private(set) var terminator: Int?
+    /// The flags on the command line by their long names, `help` included, each with the number of operands before it.
+    package private(set) var flagPlaces: [(name: String, operandsBefore: Int)] = []
     package private(set) var wantsHelp: Bool = false
     private let syntax: Syntax
     private var kinds: [String: Kind]
@@ -160,6 +162,7 @@ package struct Invocation {
             name = long
             if word.count > 2 { value = word[(word[2] == UInt8(ascii: "=") ? 3 : 2)...] }
         }
+        flagPlaces.append((name, operands.count))
         if name == "help" {
             guard value == nil else { throw CommandFailure(.failed, "--help takes no value") }
             wantsHelp = true

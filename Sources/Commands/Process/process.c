@@ -30,6 +30,15 @@ void martlet_ignore_stray_signals(void) {
     for (int number = SIGRTMIN; number <= SIGRTMAX; number++) ignore(number);
 }
 
+int martlet_ignores_signal(int number) {
+    struct sigaction action;
+    return sigaction(number, NULL, &action) == 0 && action.sa_handler == SIG_IGN;
+}
+
+extern char **environ;
+
+const char *martlet_environment_entry(long index) { return environ ? environ[index] : NULL; }
+
 void martlet_name_process(const char *name) { prctl(PR_SET_NAME, name); }
 
 int martlet_adopt_orphans(void) { return prctl(PR_SET_CHILD_SUBREAPER, 1L, 0L, 0L, 0L); }

@@ -32,12 +32,19 @@ struct Globals: ParsableArguments {
     @Option(help: "With false, only records for TLS count.") var insecureDiscovery: Switch = true
     @Flag(help: "Logs what the client does.") var debug: Bool = false
 
-    /// Throws if the command line names endpoints or a user that another setting would replace. A variable may be
-    /// replaced, because it is set for many commands.
+    /// Throws if a flag on the command line has no effect, because another setting replaces it or is missing. A
+    /// variable may be without effect, because it is set for many commands.
     func requireEffect(of invocation: Invocation) throws {
         if invocation.isOnCommandLine("endpoints"), !endpoints.values.isEmpty, !discoverySrv.isEmpty {
             throw CommandFailure(
                 .arguments, "--endpoints has no effect beside --discovery-srv or ETCDCTL_DISCOVERY_SRV; give only one")
+        }
+        if invocation.isOnCommandLine("discovery-srv-name"), !discoverySrvName.isEmpty, discoverySrv.isEmpty {
+            throw CommandFailure(.arguments, "--discovery-srv-name has no effect without --discovery-srv")
+        }
+        if invocation.isOnCommandLine("password"), !password.isEmpty, user.isEmpty {
+            throw CommandFailure(
+                .arguments, "--password has no effect without --user; it is the password to log in with")
         }
         if invocation.isOnCommandLine("user"), !user.isEmpty, !authJwtToken.isEmpty {
             throw CommandFailure(

@@ -48,9 +48,11 @@ internal import NIOCore
     private static let singleThreads: Int = 6
 
     static func main() async {
+        _ = Inheritance.atStart
         if Terminal.words.first == LockGuard.argument { LockGuard.run(Array(Terminal.words.dropFirst())) }
         do {
             var invocation: Invocation = try Invocation(Terminal.words, root: self, syntax: syntax)
+            if invocation.command is Lock.Type { try Lock.requireWholeProgram(in: invocation) }
             try invocation.readEnvironment(ProcessInfo.processInfo.environment, prefix: "ETCDCTL_")
             var command: any ParsableCommand = try Terminal.parse(invocation, as: self)
             if command is BackupCommands.Run {

@@ -136,6 +136,24 @@ import Testing
         }
     }
 
+    @Test(arguments: ["lock job", "watch key --rev=1"])
+    func aProgramInheritsWhatTheToolWasStartedWith(command: String) async throws {
+        try await withWorkshop { workshop, member in
+            try await member.client.put("key", "value")
+            // The program fails at its end, because a watch would otherwise go on.
+            let script: String = """
+                cd \(workshop.directory); exec 3>trace; trap '' HUP; export LATIN="$(printf 'caf\\351')"
+                probe='kill -HUP $$ $PPID; ls /proc/self/fd; printf %s "$LATIN" | od -An -tx1; exit 1'
+                sh -c "$probe" >direct
+                exec "$0" --endpoints \(member.server.endpoint) \(command) -- sh -c "exec >indirect; $probe"
+                """
+            let result = try await Subprocess.run("/bin/sh", ["-c", script, tool("martletctl")])
+            #expect(result.status == 1, "\(result.errorText)")
+            #expect(workshop.text(of: "direct").hasSuffix("63 61 66 e9\n"))
+            #expect(workshop.text(of: "indirect") == workshop.text(of: "direct"))
+        }
+    }
+
     /// Only the foreground process group of a terminal may read from it, as `ssh` and `sudo` do for a password.
     @Test func aProgramKeepsItsTerminal() async throws {
         try await RunningMember.with { member in

@@ -6,6 +6,12 @@ void martlet_report_crashes(void);
 /* Ignores the signals that would end this process, and do not end a program in Go. Children inherit that. */
 void martlet_ignore_stray_signals(void);
 
+/* Returns 1 if this process ignores the signal, and otherwise 0. */
+int martlet_ignores_signal(int number);
+
+/* Returns an entry of `environ`. The one after the last is NULL, and no later one may be asked for. */
+const char *martlet_environment_entry(long index);
+
 /* Sets the name that `ps -C` and `pkill` look for. To be called on the main thread. */
 void martlet_name_process(const char *name);
 

@@ -24,6 +24,25 @@ struct Lock: ClientCommand {
     @Argument(help: .private) var operands: [Bytes] = []
     @Option(help: "Seconds after which the lock of a holder that has died is free.") var ttl: Int64 = 10
 
+    /// Throws if words that seem to be the program's would not reach it. As with etcdctl, the `--` may be left out, and
+    /// flags may then follow the program's last word.
+    static func requireWholeProgram(in invocation: Invocation) throws {
+        func refusal(_ reason: String) -> CommandFailure {
+            CommandFailure(.arguments, "\(reason); write lock [FLAGS] NAME -- PROGRAM [ARGUMENTS]")
+        }
+        // Only a name that begins with a dash needs to follow the separator.
+        if invocation.terminator == 0, invocation.operands.first?.first != UInt8(ascii: "-") {
+            throw refusal("the lock's name is missing before --")
+        }
+        if let terminator = invocation.terminator, terminator > 1 {
+            throw refusal("the program would not get the -- among its arguments")
+        }
+        for (name, before) in invocation.flagPlaces
+        where before > 1 && (before < invocation.operands.count || name == "help") {
+            throw refusal("the program would not get the flag --\(name) among its arguments")
+        }
+    }
+
     func run(_ session: Session) async throws {
         try operands.require(1...Int.max, "lock takes a lock name argument and an optional command to execute")
         guard session.terminator != operands.count else {

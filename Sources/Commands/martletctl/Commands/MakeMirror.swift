@@ -38,6 +38,9 @@ struct MakeMirror: ClientCommand {
             throw CommandFailure(
                 .arguments, "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one")
         }
+        guard destPassword.isEmpty || !destUser.isEmpty else {
+            throw CommandFailure(.arguments, "--dest-password has no effect without --dest-user")
+        }
         if destCacert ?? destCert ?? destKey != nil || !destInsecureTransport.isOn {
             settings.tls = .init(trustedAuthoritiesFile: destCacert, certificateFile: destCert, keyFile: destKey)
         }
@@ -55,6 +58,8 @@ struct MakeMirror: ClientCommand {
         func moved(_ key: ByteString) -> ByteString { ByteString(bytes: new + key.data.dropFirst(old.count)) }
         var hasSkipped: Bool = false
         func isCopied(_ key: ByteString) -> Bool {
+            // Another cluster's record, or its deletion, would reopen the destination's peer ports.
+            if [key, moved(key)].contains(ByteString(bytes: PeerRestriction.key)) { return false }
             guard !tenantDefinitions, Tenant.isDefinition(key.data) || Tenant.isDefinition(moved(key).data) else {
                 return true
             }

@@ -55,13 +55,13 @@ struct MemberCommands: ParsableCommand {
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
-        @Option(help: "Where the other members reach it.") var peerUrls: String = ""
+        @Option(help: "Where the other members reach it.") var peerUrls: CommaList?
         @Flag(help: "It does not vote until it is promoted.") var learner: Bool = false
 
         func run(_ session: Session) async throws {
             let name: String = try operands.only(
                 operands.isEmpty ? "member name not provided" : "URLs follow --peer-urls")
-            let urls: [String] = try split(peerUrls)
+            let urls: [String] = try required(peerUrls)
             let response: Etcdserverpb_MemberAddResponse = try await session.call(
                 "Cluster/MemberAdd",
                 Etcdserverpb_MemberAddRequest.with {
@@ -78,8 +78,8 @@ struct MemberCommands: ParsableCommand {
                         response.header))
                 output.print(
                     "\nETCD_NAME=\(quoted: name)\nETCD_INITIAL_CLUSTER=\(quoted: pairs.joined(separator: ","))")
-                output.print(
-                    "ETCD_INITIAL_ADVERTISE_PEER_URLS=\(quoted: peerUrls)\nETCD_INITIAL_CLUSTER_STATE=\"existing\"")
+                output.print("ETCD_INITIAL_ADVERTISE_PEER_URLS=\(quoted: urls.joined(separator: ","))")
+                output.print("ETCD_INITIAL_CLUSTER_STATE=\"existing\"")
             }
         }
     }
@@ -120,11 +120,11 @@ struct MemberCommands: ParsableCommand {
 
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
-        @Option(help: "Where the other members reach it.") var peerUrls: String = ""
+        @Option(help: "Where the other members reach it.") var peerUrls: CommaList?
 
         func run(_ session: Session) async throws {
             let id = try member(operands)
-            let urls = try split(peerUrls)
+            let urls = try required(peerUrls)
             let response: Etcdserverpb_MemberUpdateResponse = try await session.call(
                 "Cluster/MemberUpdate",
                 Etcdserverpb_MemberUpdateRequest.with {
@@ -191,9 +191,9 @@ private func member(_ operands: [String]) throws -> UInt64 {
     try hexadecimal(operands.only("one member ID is needed; `member list` shows them"), of: "member")
 }
 
-private func split(_ urls: String) throws -> [String] {
-    guard !urls.isEmpty else { throw CommandFailure(.arguments, "member peer urls not provided") }
-    return urls.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
+private func required(_ urls: CommaList?) throws -> [String] {
+    guard let urls, !urls.values.isEmpty else { throw CommandFailure(.arguments, "member peer urls not provided") }
+    return urls.values
 }
 
 private func said(of member: UInt64, _ what: String, _ header: Etcdserverpb_ResponseHeader) -> Line {

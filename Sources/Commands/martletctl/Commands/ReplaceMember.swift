@@ -22,7 +22,7 @@ extension MemberCommands {
         @OptionGroup(visibility: .hidden) var globals: Globals
         @Argument(help: .private) var operands: [String] = []
         @Option(help: "The new member's name; by default the old one's.") var name: String?
-        @Option(help: "Where the others reach the new member; by default as the old one.") var peerUrls: String?
+        @Option(help: "Where the others reach the new member; by default as the old one.") var peerUrls: CommaList?
         @Option(help: "The time for the new member to start and catch up.") var wait: Timeout = Timeout(seconds: 3600)
         @Option(help: "The lowest of all members, if a learner stands by and some do not tell it.") var maxLearners:
             Int?
@@ -35,7 +35,7 @@ extension MemberCommands {
             let id: UInt64 = try hexadecimal(
                 operands.only("member replace takes one member ID; `member list` shows them"), of: "member")
             let plan: MemberReplacement = try MemberReplacement(
-                of: id, name: name, peerURLs: peerUrls.map { CommaList(argument: $0).values },
+                of: id, name: name, peerURLs: peerUrls?.values,
                 among: try await session.client.members())
             let learner: Bool = try staysLearner(in: plan)
             var settings: EtcdClient.Configuration = try session.settings

@@ -14,7 +14,13 @@ struct NewUserOptions: ParsableArguments {
         guard !noPassword || newUserPassword.isEmpty else {
             throw CommandFailure(.arguments, "give --no-password or --new-user-password, not both")
         }
-        if noPassword { return (operand, nil) }
+        if noPassword {
+            // A certificate's name may have a colon, as `system:node` does, so such a name cannot be refused.
+            if operand.splitAtColon.1 != nil {
+                Terminal.note("Warning: with --no-password, the colon and what follows it are part of the user's name.")
+            }
+            return (operand, nil)
+        }
         guard newUserPassword.isEmpty else { return (operand, newUserPassword) }
         let (name, given): (String, String?) = operand.splitAtColon
         guard given == nil || !name.isEmpty else { throw CommandFailure(.arguments, "empty user name is not allowed") }

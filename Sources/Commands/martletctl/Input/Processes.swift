@@ -1,5 +1,5 @@
+internal import CMartletProcess
 internal import Dispatch
-internal import FoundationEssentials
 internal import Glibc
 internal import MartletClient
 internal import MartletCommandSupport
@@ -33,8 +33,12 @@ func endProcess(after time: Duration) {
     }
 }
 
-/// Restores the default actions of `SIGINT` and `SIGTERM`, which ``untilSignal(unless:_:)`` leaves ignored.
-func restoreSignals() { for number in [SIGINT, SIGTERM] { signal(number, SIG_DFL) } }
+/// Restores the original actions of `SIGINT` and `SIGTERM`, which ``untilSignal(unless:_:)`` leaves ignored.
+func restoreSignals() {
+    for number in [SIGINT, SIGTERM] where !Inheritance.atStart.ignoredSignals.contains(number) {
+        signal(number, SIG_DFL)
+    }
+}
 
 /// The exit code that stands for a program that a signal has ended.
 let signalledExitCode: Int32 = 255
@@ -82,9 +86,17 @@ func onOwnThread(_ work: @escaping @Sendable () -> Void) async {
 
 /// Returns this process's environment as `NAME=VALUE` strings, with `variables` added or replaced.
 func environment(adding variables: [String: [UInt8]] = [:]) -> [[UInt8]] {
-    let inherited: [[UInt8]] = ProcessInfo.processInfo.environment.filter { variables[$0.key] == nil }
-        .map { Array("\($0.key)=\($0.value)".utf8) }
-    return inherited + variables.map { Array("\($0.key)=".utf8) + $0.value }
+    var entries: [[UInt8]] = []
+    // SAFETY: Each entry is a zero-terminated string, and nothing changes the environment while it is copied.
+    while let entry = martlet_environment_entry(entries.count) {
+        entries.append(Array(UnsafeRawBufferPointer(start: entry, count: Int(strlen(entry)))))
+    }
+    for (name, value) in variables {
+        let start: [UInt8] = Array("\(name)=".utf8)
+        entries.removeAll { $0.starts(with: start) }
+        entries.append(start + value)
+    }
+    return entries
 }
 
 /// Replaces this process with the program in `words`. If `background` is given, that program is first started as a
@@ -94,9 +106,7 @@ func replaceProcess(by words: [[UInt8]], leaving background: [[UInt8]]?) throws 
     signal(SIGCHLD, SIG_IGN)
     if let background { _ = try spawn(background, environment()) }
     // The next program must not inherit our connections, our ignored signals or this thread's signal mask.
-    for name in (try? FileManager.default.contentsOfDirectory(atPath: "/proc/self/fd")) ?? [] {
-        if let descriptor = Int32(name), descriptor > STDERR_FILENO { _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC) }
-    }
+    Inheritance.withholdDescriptors(except: [])
     restoreSignals()
     var none: sigset_t = sigset_t()
     pthread_sigmask(SIG_SETMASK, &none, nil)
@@ -132,11 +142,13 @@ func spawn(
         posix_spawnattr_destroy(&attributes)
         posix_spawn_file_actions_destroy(&actions)
     }
-    // Reset the child's signals, or it would inherit those that this process ignores or this thread blocks.
+    // Reset the child's signals, or it would inherit those that this process has come to ignore or this thread blocks.
     var all = sigset_t()
     sigfillset(&all)
     var blocked: sigset_t = blocksSignals ? all : sigset_t()
-    posix_spawnattr_setsigdefault(&attributes, &all)
+    var reset: sigset_t = all
+    for number in Inheritance.atStart.ignoredSignals { sigdelset(&reset, number) }
+    posix_spawnattr_setsigdefault(&attributes, &reset)
     posix_spawnattr_setsigmask(&attributes, &blocked)
     posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK))
     if let input {
@@ -144,6 +156,7 @@ func spawn(
     } else {
         posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0)
     }
+    Inheritance.withholdDescriptors(except: Inheritance.atStart.descriptors)
     var pid: pid_t = 0
     let failure: Int32 = lists[2][0].map { posix_spawnp(&pid, $0, &actions, &attributes, lists[0], lists[1]) } ?? ENOENT
     guard failure == 0 else {

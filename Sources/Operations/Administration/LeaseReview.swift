@@ -12,13 +12,15 @@ struct LeaseReview {
         case ended
         /// The lease has keys that the user may not read.
         case hidden
-        /// The lease has keys of these tenants. Nil stands for the keys outside all tenants.
-        case held(by: Set<String?>)
+        /// The lease has keys of these tenants, and perhaps keys outside all tenants.
+        case held(by: Set<String>)
     }
 
     private let owners: KeyOwners
     private let client: EtcdClient
     private var states: [Int64: State] = [:]
+    /// The tenant whose keys have been admitted to each lease.
+    private var admitted: [Int64: String] = [:]
 
     /// - Parameter owners: the present owners of the cluster's keys.
     init(_ owners: KeyOwners, at client: EtcdClient) {
@@ -26,7 +28,7 @@ struct LeaseReview {
         self.client = client
     }
 
-    /// Returns why `key` cannot have `lease`, or nil if it can. The key then counts as one of that lease's.
+    /// Returns why `key` cannot have `lease`, or nil if it can. No other tenant's key can have that lease then.
     /// - Parameter isAttached: whether the key has that lease already, so that writing it changes no lease's keys.
     mutating func obstacle(toAttaching key: Data, to lease: Int64, isAttached: Bool) async throws -> Undo.Action? {
         guard lease != 0 else { return nil }
@@ -36,9 +38,9 @@ struct LeaseReview {
         case .hidden: return isAttached ? nil : .foreignLease
         case .held(let tenants):
             if isAttached { return nil }
-            let tenant: String? = owners.owner(of: key)?.name
-            guard tenants.isSubset(of: [tenant]) else { return .foreignLease }
-            states[lease] = .held(by: [tenant])
+            guard let tenant = owners.owner(of: key)?.name else { return tenants.isEmpty ? nil : .foreignLease }
+            guard tenants.isSubset(of: [tenant]), admitted[lease] ?? tenant == tenant else { return .foreignLease }
+            admitted[lease] = tenant
             return nil
         }
     }
@@ -50,7 +52,7 @@ struct LeaseReview {
         do {
             let response: Etcdserverpb_LeaseTimeToLiveResponse = try await client.call(
                 "Lease/LeaseTimeToLive", request, as: .retryable)
-            return response.ttl < 0 ? .ended : .held(by: Set(response.keys.map { owners.owner(of: $0)?.name }))
+            return response.ttl < 0 ? .ended : .held(by: Set(response.keys.compactMap { owners.owner(of: $0)?.name }))
         } catch let error as ClientError where error.code == .permissionDenied {
             return .hidden
         }

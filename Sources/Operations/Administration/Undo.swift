@@ -23,8 +23,7 @@ package struct Undo: Sendable {
         case deletedAgain = "deleted_again"
         /// The key's lease has ended, so the key would have expired by now.
         case leaseGone = "lease_gone"
-        /// The ID of the key's lease is now that of a lease with another tenant's keys. The key is treated like one
-        /// whose lease has ended.
+        /// The ID of the key's lease is now that of a lease with another tenant's keys.
         case foreignLease = "foreign_lease"
         /// The key exists in the cluster but not in the backup. It is left alone.
         case notInBackup = "not_in_backup"
@@ -32,10 +31,12 @@ package struct Undo: Sendable {
         case tooLarge = "too_large"
         /// The key is a tenant's definition, and the operator has not asked to change those.
         case tenantDefinition = "tenant_definition"
+        /// The key is the record that restricts the peer ports. An older state of it would reopen them.
+        case peerRestriction = "peer_restriction"
 
         package var isChange: Bool { self == .restore || self == .delete }
         /// Whether the key should have been reverted, but is not.
-        package var isFailure: Bool { [.changedSince, .deletedAgain, .tooLarge].contains(self) }
+        package var isFailure: Bool { [.changedSince, .deletedAgain, .foreignLease, .tooLarge].contains(self) }
     }
 
     package struct Step: Sendable {
@@ -136,7 +137,7 @@ package struct Undo: Sendable {
             if !crossesTenants { formerOwners = try await KeyOwners.read(at: revision - 1, from: client) }
             let owners: KeyOwners = try await KeyOwners.read(from: client)
             try await plan(revision, current, owners, dropsLeases: dropsLeases)
-            if !changesTenants { leaveTenantDefinitions() }
+            leaveTenantRecords(apartFromDefinitions: changesTenants)
             if !restoresDeletedAgain { searched = (keys, revision) }
             try await leaveKeysDeletedAgain()
             try requireSameTenants(as: owners)
@@ -180,7 +181,7 @@ package struct Undo: Sendable {
             return step
         }
         steps.sort { $0.key.lexicographicallyPrecedes($1.key) }
-        if !changesTenants { leaveTenantDefinitions() }
+        leaveTenantRecords(apartFromDefinitions: changesTenants)
         try requireSameTenants(as: owners)
     }
 
@@ -189,13 +190,23 @@ package struct Undo: Sendable {
     private func requireSameTenants(as owners: KeyOwners) throws {
         guard let formerOwners else { return }
         for step in steps where step.action.isChange {
-            guard let former = formerOwners.owner(of: step.key), let present = owners.owner(of: step.key),
-                !former.isSame(as: present)
-            else { continue }
+            guard let present = owners.owner(of: step.key) else { continue }
+            let former: KeyOwners.Owner? = formerOwners.owner(of: step.key)
+            // For a user who may not read the definitions, only the history floor shows when the tenant was added.
+            let isLater: Bool = present.added == nil && present.historyFloor > formerOwners.revision
+            let history: String
+            if let former, isLater || !former.isSame(as: present) {
+                history = "then belonged to \(former.text)"
+            } else if isLater, !formerOwners.isComplete {
+                history = "may then have belonged to another tenant"
+            } else {
+                continue
+            }
             let key: String = String(decoding: step.key, as: UTF8.self).debugDescription
+            let since: String = isLater ? " (added at revision \(present.historyFloor))" : ""
             throw AdministrationError(
-                "the key \(key) then belonged to \(former.text), but now belongs to \(present.text); to give the "
-                    + "present tenant the former one's data, add --other-tenant")
+                "the key \(key) \(history), but now belongs to \(present.text)\(since); to give the present tenant "
+                    + "the former one's data, add --other-tenant")
         }
     }
 
@@ -226,9 +237,13 @@ package struct Undo: Sendable {
         }
     }
 
-    private mutating func leaveTenantDefinitions() {
-        for index in steps.indices where Tenant.isDefinition(steps[index].key) {
-            if steps[index].action.isChange || steps[index].action.isFailure { steps[index].action = .tenantDefinition }
+    private mutating func leaveTenantRecords(apartFromDefinitions changesTenants: Bool) {
+        for (index, step) in steps.enumerated() where step.action.isChange || step.action.isFailure {
+            if step.key.elementsEqual(PeerRestriction.key) {
+                steps[index].action = .peerRestriction
+            } else if !changesTenants, Tenant.isDefinition(step.key) {
+                steps[index].action = .tenantDefinition
+            }
         }
     }
 
@@ -385,7 +400,7 @@ extension Undo {
     private mutating func noteOtherWrites(in keys: (key: Data, end: Data), deletes: Set<Int>) async throws {
         let (modRevisions, unplanned): ([Int64], [Step]) = try await list(keys)
         for (index, modRevision) in modRevisions.enumerated() where modRevision != steps[index].expected {
-            if steps[index].action == .tenantDefinition { continue }
+            if [.tenantDefinition, .peerRestriction].contains(steps[index].action) { continue }
             // Keys with leases may expire at any time, which is no failure.
             steps[index].action =
                 if modRevision != 0 {

@@ -131,7 +131,8 @@ import Testing
                 let line = try await lose("/shop/lock", fromBackup: fromBackup, member, directory)
                 try await member.ctl("lease revoke 1").succeeded()
                 try await takeLease(for: "/ci/lock", member)
-                #expect(try await member.ctl(line + " --other-tenant").succeeded().contains("keys of another tenant"))
+                let left = try await member.ctl(line + " --other-tenant")
+                #expect(left.status == 1 && left.text.contains("keys of another tenant"))
                 #expect(try await member.state()["/shop/lock"] == nil)
                 try await member.ctl(line + " --without-lease").succeeded()
                 #expect(try await member.state()["/shop/lock"] == "held 0")
@@ -147,8 +148,9 @@ import Testing
             try await member.client.delete(.prefix("/ann/"))
             try await member.ctl("put /ci/lock held --lease=1").succeeded()
             try await member.enableAuthentication()
-            let output = try await member.ctl("--user ann:annword undo 6 --yes --prefix /ann/").succeeded()
-            #expect(output.contains("/ann/lock (its lease now holds") && output.contains("Put back 1 key"))
+            let undo = try await member.ctl("--user ann:annword undo 6 --yes --prefix /ann/")
+            #expect(undo.status == 1 && undo.text.contains("Put back 1 key"))
+            #expect(undo.text.contains("/ann/lock (its lease now holds"))
         }
     }
 
@@ -169,6 +171,40 @@ import Testing
             await #expect(throws: AdministrationError.self) {
                 var undo = plan
                 try await undo.apply()
+            }
+        }
+    }
+
+    @Test(arguments: ["/ci/", "/"]) func aLeaseMayAlsoHoldKeysOfNoTenant(deleted: String) async throws {
+        try await RunningMember.with { member in
+            try await define("ci", "/ci/", member)
+            try await takeLease(for: "/ci/x", member)
+            try await member.ctl("put /jobs/x held --lease=1").succeeded()
+            let before = try await member.state()
+            try await member.ctl("del \(deleted) --prefix").succeeded()
+            try await member.ctl("undo 5 --yes").succeeded()
+            #expect(try await member.state() == before)
+        }
+    }
+
+    @Test func aUserWhoCannotReadTheDefinitionsGetsNothingOfANamesake() async throws {
+        try await RunningMember.with { member in
+            try await withDirectory { directory in
+                try await member.ctl("tenant add ci:old --prefix=/ci/").succeeded()
+                try await member.client.put("/ci/key", "former")
+                let former = try await member.backUp(to: directory)
+                try await member.ctl("tenant remove ci --delete-keys --yes").succeeded()
+                try await member.ctl("tenant add ci:new --prefix=/ci/").succeeded()
+                try await member.client.put("/ci/key", "own")
+                try FileManager.default.createDirectory(atPath: directory + "/own", withIntermediateDirectories: false)
+                let own = try await member.backUp(to: directory + "/own")
+                try await member.client.delete("/ci/key")
+                try await member.enableAuthentication()
+                let rest = " /ci/ --prefix --put-back --yes --user ci:new"
+                let refused = try await member.ctl(former + rest)
+                #expect(refused.status == 1 && refused.errorText.contains("--other-tenant"), "\(refused.errorText)")
+                try await member.ctl(own + rest).succeeded()
+                #expect(try await member.ctl("get /ci/key --user ci:new").succeeded() == "/ci/key\nown\n")
             }
         }
     }

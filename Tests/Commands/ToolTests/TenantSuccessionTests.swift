@@ -72,7 +72,11 @@ import Testing
     @Test func aTeamThatBecomesATenantLosesNoHistory() async throws {
         try await RunningMember.with { member in
             try await member.enableAuthentication()
-            try await run(["put /ann/key older", "del /ann/key", "tenant add own:word --prefix=/ann/"], member)
+            try await run(["put /ann/key older", "del /ann/key"], member)
+            for (line, warns) in [("own:word --prefix=/ann/", true), ("ci:word --prefix=/ci/", false)] {
+                let added = try await member.ctl("tenant add \(line) \(Self.root)")
+                #expect(added.status == 0 && added.errorText.contains("keeps the prefix's history") == warns)
+            }
             #expect(try await member.ctl("get /ann/key --rev=2 --user ann:annword").succeeded().contains("older"))
         }
     }

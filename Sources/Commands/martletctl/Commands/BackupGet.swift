@@ -76,7 +76,8 @@ struct BackupGet: ClientCommand {
         let plan: Undo = try await Undo(
             restoring: entries, of: (key, end), isExact: exact, dropsLeases: options.withoutLease,
             changesTenants: options.tenantDefinitions,
-            formerOwners: comparesTenants ? KeyOwners(definitions: found[1]) : nil, at: session.client)
+            formerOwners: comparesTenants ? KeyOwners(definitions: found[1], at: point.revision) : nil,
+            at: session.client)
         try await options.carryOut(
             plan, of: point.revision, title: "The backup's \(state) has \(counted(entries.count, "such key")).",
             question: "Put them back?", whenFull: "free space", session)

@@ -95,9 +95,10 @@ struct PutBackOptions: ParsableArguments {
         case .changedSince: "  leave    \(key) (it has changed since)"
         case .deletedAgain: "  leave    \(key) (it was deleted again; to restore it anyway, add --deleted-again)"
         case .leaseGone: "  leave    \(key) (its lease has ended)"
-        case .foreignLease: "  leave    \(key) (its lease now holds keys of another tenant)"
+        case .foreignLease: "  leave    \(key) (its lease now holds keys of another tenant; see --without-lease)"
         case .notInBackup: "  leave    \(key) (it is not in the backup)"
         case .tenantDefinition: "  leave    \(key) (it defines a tenant; to change it, add --tenant-definitions)"
+        case .peerRestriction: "  leave    \(key) (it restricts the peer ports)"
         case .tooLarge: "  leave    \(key) (too large for a transaction; use get --rev and put)"
         }
     }

@@ -11,6 +11,7 @@ package struct KeyOwners: Sendable {
         let name: String
         /// The revision that created the definition, or nil if the user may not read it.
         let added: Int64?
+        let historyFloor: Int64
 
         var text: String { "the tenant \(name)" + (added.map { " (added at revision \($0))" } ?? "") }
 
@@ -21,19 +22,26 @@ package struct KeyOwners: Sendable {
 
     /// Whether the user may read the definitions. Otherwise there may be tenants that this value lacks.
     private(set) var isComplete: Bool = true
+    /// The revision at which these were the owners, or 0 for the present.
+    let revision: Int64
     private let table: TenantTable
     /// The create revision of each definition, by its key.
     private var created: [[UInt8]: Int64] = [:]
 
     /// - Parameter definitions: all keys under ``Tenant/definitionsPrefix``, sorted by key.
-    package init(definitions: [Mvccpb_KeyValue]) {
+    package init(definitions: [Mvccpb_KeyValue], at revision: Int64) {
+        self.revision = revision
         table = TenantTable(definitions.map { TenantTable.Definition($0) })
         for row in definitions { created[Array(row.key)] = row.createRevision }
     }
 
-    private init(visible tenants: [Tenant]) {
+    private init(visible tenants: [Tenant], at revision: Int64) {
+        self.revision = revision
+        // The table limits a history floor to the revisions of its definition, which the floor therefore stands in for.
         table = TenantTable(
-            tenants.map { TenantTable.Definition(key: $0.key, value: $0.encoded, created: 0, hasLease: false) })
+            tenants.map {
+                TenantTable.Definition(key: $0.key, value: $0.encoded, created: $0.historyFloor, hasLease: false)
+            })
         isComplete = false
     }
 
@@ -42,9 +50,10 @@ package struct KeyOwners: Sendable {
     static func read(at revision: Int64 = 0, from client: EtcdClient) async throws -> KeyOwners {
         let keys: (key: Data, end: Data) = (Data(Tenant.definitionsPrefix), Data(Tenant.definitionsEnd))
         do {
-            return KeyOwners(definitions: try await client.range(keys, at: revision).kvs)
+            return KeyOwners(definitions: try await client.range(keys, at: revision).kvs, at: revision)
         } catch let error as ClientError where error.code == .permissionDenied {
-            return KeyOwners(visible: revision == 0 ? try await TenantSurvey.visibleTenants(at: client) : [])
+            let tenants: [Tenant] = revision == 0 ? try await TenantSurvey.visibleTenants(at: client) : []
+            return KeyOwners(visible: tenants, at: revision)
         }
     }
 
@@ -54,7 +63,7 @@ package struct KeyOwners: Sendable {
     /// Returns the tenant under whose prefix a key lies.
     func owner(of key: Data) -> Owner? {
         guard !table.isEmpty, let tenant = table.owner(of: Array(key)) else { return nil }
-        return Owner(name: tenant.name, added: created[tenant.key])
+        return Owner(name: tenant.name, added: created[tenant.key], historyFloor: tenant.historyFloor)
     }
 }
 

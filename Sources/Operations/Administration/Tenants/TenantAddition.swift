@@ -39,6 +39,11 @@ package struct TenantAddition: Sendable {
         let isComplete: Bool = !isNew && access.roleCoversPrefix && access.userHasRole
         warnings = try await checkOtherRoles(definitions.table, isComplete: isComplete)
         warnings += try await findWarnings(definitions.table)
+        if isNew, !hidesHistory {
+            warnings.append(
+                "The role \(tenant.name) already has the prefix and users, so it keeps the prefix's history. If that "
+                    + "was another team's, run `compaction`.")
+        }
     }
 
     package var needsUser: Bool { !access.hasUser }

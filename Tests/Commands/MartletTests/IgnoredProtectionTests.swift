@@ -96,6 +96,18 @@ import martlet
         #expect(refusal { try read(Self.peers + Self.authority + line) }?.contains("in line 5") == true)
     }
 
+    @Test(arguments: [
+        ("client", "", "  cert_file: c\n", "cert-file"), ("client", "", "  key_file: k\n", "key-file"),
+        ("client", "cert-file: c\n", "", "cert-file"), ("peer", "peer-key-file: k\n", "", "key-file"),
+        ("peer", "", "  peer-cert-file: c\n", "cert-file"), ("peer", "", "  certFile: c\n", "cert-file"),
+    ])
+    func autoTLSReplacesNoCertificate(port: String, before: String, inside: String, wanted: String) {
+        let section: String = "\(port)-transport-security"
+        let text: String = "\(before)\(section):\n  auto-tls: true\n\(inside)"
+        #expect(refusal { try read(text) }?.contains("\"\(wanted)\" indented below one \"\(section)\"") == true)
+        #expect(refusal { try read(text + "  cert-file: c\n  key-file: k\n") } == nil)
+    }
+
     @Test func aKeyAfterASectionWithoutTLSIsNoneOfItsKeys() {
         let text = Self.clients + Self.demand + "peer-transport-security:\n  cert-file:\nclient-cert-auth: true\n"
         #expect(refusal { try read(text) } == nil)

@@ -49,6 +49,9 @@ struct IgnoredProtections {
             let place: String = "\(written.debugDescription) in line \(key.line) of configuration file \(path)"
             // A key outside the `*-transport-security` sections is checked as a client setting.
             let isAboutPeers: Bool = section != nil && followsPeers
+            if section != nil || names.count == 1, let flag = fileReplacedByAutoTLS(name, isAboutPeers: isAboutPeers) {
+                try check(key.value, of: flag, at: place)
+            }
             guard let flag = Self.flag(meantBy: name, isAboutPeers: isAboutPeers) else {
                 let isInSection: Bool = names.dropLast().last?.hasSuffix("transportsecurity") == true
                 if isInSection, !isHarmless(name, key.value, inSectionOfPeers: isAboutPeers) {
@@ -91,6 +94,17 @@ struct IgnoredProtections {
         throw ValueError("\(place) would be ignored; remove it, or write it once, in the first document, as \(wanted)")
     }
 
+    /// Returns the flag of the certificate or the private key that `name` stands for, if auto TLS would silently put a
+    /// self-signed certificate in its place.
+    private func fileReplacedByAutoTLS(_ name: String, isAboutPeers: Bool) -> Flag? {
+        let flags: [Substring: String] = ["certfile": "cert-file", "keyfile": "key-file"]
+        guard let flag = flags[name.trimmingPrefix("peer")] else { return nil }
+        let isOfPeers: Bool = isAboutPeers || name.hasPrefix("peer")
+        let options: SecurityOptions = (isOfPeers ? configuration.peerPort : configuration.clientPort).options
+        guard options.autoTLS, !options.hasCertificate else { return nil }
+        return FlagTable.flag(named: isOfPeers ? "peer-" + flag : flag)
+    }
+
     /// Returns whether the file gives `flag` a value that protects the member.
     private func isTurnedOn(_ flag: Flag) -> Bool {
         inEffect[flag.name].map { Self.protects($0, as: flag) } ?? false
@@ -118,10 +132,6 @@ struct IgnoredProtections {
     private func isHarmless(_ name: String, _ value: YAMLValue, inSectionOfPeers: Bool) -> Bool {
         if Self.isKnown(name, inSectionOfPeers: inSectionOfPeers) { return true }
         let port: PortSecurity = inSectionOfPeers ? configuration.peerPort : configuration.clientPort
-        // With auto TLS, a self-signed certificate would silently take the place of the one that the key names.
-        if ["peercertfile", "peerkeyfile"].contains(name) {
-            return port.options.hasCertificate || !port.options.autoTLS
-        }
         if FlagTable.known.contains(where: { Self.letters($0.name[...]) == name }) { return true }
         // The key is unknown, so only its value tells what it asks for. The demand for certificates is the only
         // protection that is a switch.

@@ -256,7 +256,7 @@ var targets: [Target] = [
         "MartletBackupStores", at: "Sources/Backup/BackupStores",
         [
             "Base", "Platform", "MartletPlatformLinux", "MartletStreams", "MartletOperations", "MartletBackupFormat",
-            "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, logging,
+            "MartletConnections", "MartletTLS", crypto, nioCore, nioPosix, nioHTTP1, nioSSL, logging,
         ]),
     layer(
         "MartletBackupRestoring", at: "Sources/Backup/BackupRestoring",

@@ -8,6 +8,7 @@ internal import MartletTLS
 internal import NIOCore
 internal import NIOHTTP1
 internal import NIOPosix
+internal import NIOSSL
 internal import Synchronization
 
 /// The error for a request that did not get a complete response.
@@ -86,7 +87,15 @@ package final class HTTPTransport: Sendable {
             opened.whenSuccess { $0.channel.close(promise: nil) }
             // A firewall that has forgotten this connection has probably forgotten the idle ones too.
             if partial.status == 0 { idle.closeAll(to: origin.url) }
-            throw HTTPFailure(partial: partial, description: NetworkErrorText.text(error))
+            throw HTTPFailure(partial: partial, description: Self.text(of: error))
+        }
+    }
+
+    private static func text(of error: any Error) -> String {
+        switch error {
+        case NIOSSLError.uncleanShutdown, HTTPParserError.invalidEOFState: "the connection was cut"
+        case is HTTPParserError: "the answer is not HTTP"
+        default: NetworkErrorText.text(error)
         }
     }
 

@@ -121,4 +121,15 @@ import Testing
             #expect(error.map { "\($0)" }?.contains("no answer from 127.0.0.1") == true)
         }
     }
+
+    @Test(arguments: [
+        ("SSH-2.0-OpenSSH\r\n", "the answer is not HTTP"),
+        ("HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nab", "the connection was cut"),
+    ])
+    func aBrokenAnswerIsExplained(reply: String, message: String) async throws {
+        try await Server(reply, .closes).withStore { store in
+            let error = #expect(throws: (any Error).self) { try store.put([], to: "a") }
+            #expect(error.map { "\($0)" }?.contains(message) == true, "\(String(describing: error))")
+        }
+    }
 }

@@ -69,6 +69,19 @@ struct RunningMember {
         return get
     }
 
+    /// Runs `body` with a `martletctl` that reaches the member through a proxy with a namespace.
+    func withProxy(namespace: String, _ body: (EtcdCtl) async throws -> Void) async throws {
+        try await withDirectory { directory in
+            let address: String = "127.0.0.1:\(LoopbackPorts.next())"
+            let flags: [String] = ["--namespace", namespace, "--endpoints", server.endpoint, "--listen-addr", address]
+            let proxy = try ChildProcess(
+                server.program.path, ["grpc-proxy", "start"] + flags, outputPath: directory + "/log",
+                errorPath: directory + "/log")
+            defer { proxy.signal(.kill) }
+            try await body(EtcdCtl(path: tool("martletctl"), endpoint: address))
+        }
+    }
+
     /// Users root and ann, who may read and write `/ann/`.
     func enableAuthentication() async throws {
         for line in [

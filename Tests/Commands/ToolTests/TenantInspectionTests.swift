@@ -88,20 +88,18 @@ import Testing
         }
     }
 
-    /// The role names `/ann/`, which the proxy turns into `/ann/ann/`. The user may read that too, and it is empty.
+    /// The role names `/ann/`, which the first proxy turns into `/ann/ann/`. The user may read that too, and it is
+    /// empty. Behind the second proxy the user may read neither the role's keys nor those after them.
     @Test func duBehindANamespaceAsksForAPrefix() async throws {
         try await RunningMember.with { member in
             try await member.client.put("/ann/settings", "1")
             try await member.enableAuthentication()
-            try await withDirectory { directory in
-                let address: String = "127.0.0.1:\(LoopbackPorts.next())"
-                let flags: [String] = ["--endpoints", member.server.endpoint, "--listen-addr", address]
-                let proxy = try ChildProcess(
-                    member.server.program.path, ["grpc-proxy", "start", "--namespace=/ann"] + flags,
-                    outputPath: directory + "/log", errorPath: directory + "/log")
-                defer { proxy.signal(.kill) }
-                let ctl = EtcdCtl(path: tool("martletctl"), endpoint: address)
+            try await member.withProxy(namespace: "/ann") { ctl in
                 #expect(try await ctl.run(["--user=ann:annword", "du", "/"]).succeeded().contains("/settings"))
+                let all = try await ctl.run(["--user=ann:annword", "du"])
+                #expect(all.status == 1 && all.errorText.contains("name a prefix"), "\(all.text)\(all.errorText)")
+            }
+            try await member.withProxy(namespace: "/a") { ctl in
                 let all = try await ctl.run(["--user=ann:annword", "du"])
                 #expect(all.status == 1 && all.errorText.contains("name a prefix"), "\(all.text)\(all.errorText)")
             }

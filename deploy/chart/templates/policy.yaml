@@ -9,7 +9,7 @@
 {{- if include "martlet.isBlind" . }}
 {{- fail (print "the chart is only rendered, so it cannot see the namespace's NetworkPolicies: "
     "set networkPolicy.clients to \"all\", to a list as in a policy's `from`, "
-    "or to [] if your own policies admit the clients") }}
+    "or, if your own policies admit the clients, to an empty list: --set-json 'networkPolicy.clients=[]'") }}
 {{- end }}
 {{- $clients = "all" }}
 {{- /* Kubernetes gives each member such labels, with values of its own. */}}

@@ -76,13 +76,16 @@ struct Du: ClientCommand {
                 throw CommandFailure(.failed, "\(refusal): name a prefix that the user may read")
             }
             if spans.isEmpty { throw refusal }
-            if try await session.client.renamesKeys(ofReadable: spans) {
-                throw CommandFailure(
-                    .failed,
-                    "\(refusal): name a prefix that the user may read. Its roles do not show which, because the "
-                        + "endpoint renames keys, as a proxy with --namespace does")
+            let renamed: CommandFailure = CommandFailure(
+                .failed,
+                "\(refusal): name a prefix that the user may read. Its roles do not show which, because the "
+                    + "endpoint renames keys, as a proxy with --namespace does")
+            if try await session.client.renamesKeys(ofReadable: spans) { throw renamed }
+            do {
+                usage = try await self.usage(of: spans, query, session)
+            } catch let error as ClientError where error.code == .permissionDenied {
+                throw renamed
             }
-            usage = try await self.usage(of: spans, query, session)
             total = "(all that you may read)"
         }
         func row(_ bytes: Int, _ keys: Int, _ name: String) -> [String] {

@@ -74,8 +74,10 @@ import Testing
             #expect(added.status == 0 && added.errorText.contains("part of the user's name"))
             try await ctl("put k v --password ''", at: member).succeeded()
             try await ctl("put k v", at: member, environment: ["ETCDCTL_PASSWORD": "word"]).succeeded()
-            for line in ["lock l echo a", "lock l echo a --ttl=5", "lock l --ttl 5 echo a", "lock l --ttl 5 -- echo a"]
-            {
+            for line in [
+                "lock l echo a", "lock l echo a --ttl=5", "lock l --ttl 5 echo a", "lock l --ttl 5 -- echo a",
+                "lock -- l echo a",
+            ] {
                 #expect(try await ctl(line, at: member).succeeded() == "a\n", "\(line)")
             }
             #expect(try await ctl("lock l --help", at: member).succeeded().contains("ETCD_LOCK_KEY"))

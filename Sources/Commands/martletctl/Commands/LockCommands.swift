@@ -30,8 +30,10 @@ struct Lock: ClientCommand {
         func refusal(_ reason: String) -> CommandFailure {
             CommandFailure(.arguments, "\(reason); write lock [FLAGS] NAME -- PROGRAM [ARGUMENTS]")
         }
-        // Only a name that begins with a dash needs to follow the separator.
-        if invocation.terminator == 0, invocation.operands.first?.first != UInt8(ascii: "-") {
+        // One word after the separator is a program whose lock's name has expanded to nothing, unless it begins with a
+        // dash, and so is a name that needs the separator.
+        if invocation.terminator == 0, invocation.operands.count == 1, invocation.operands[0].first != UInt8(ascii: "-")
+        {
             throw refusal("the lock's name is missing before --")
         }
         if let terminator = invocation.terminator, terminator > 1 {

@@ -58,10 +58,8 @@ server: deps ## The server alone, .build/release/martlet
 	.ci/build $(SHIPPED) --product martlet
 
 .PHONY: build
-build: server ## Release binaries in .build/release
-	.ci/build $(SHIPPED) --product martletutl
-	.ci/build $(SHIPPED) --product martletctl
-	.ci/build $(SHIPPED) --product martlet-bench
+build: deps ## Release binaries in .build/release
+	MARTLET_TARGETS=martlet,martletctl,martletutl,martlet-bench .ci/build $(SHIPPED)
 
 STATIC := .build/release/static
 .PHONY: static
@@ -69,7 +67,8 @@ static: build ## The programs as they are shipped, each one file without librari
 	deploy/link .build/release $(STATIC)
 
 # The programs that smoke, tutorial and drill run. With TOOLS=debug they are the release server and the tools of
-# `make test`, which spares the optimised build of the tools' dependencies. With SERVER=debug nothing is optimised.
+# `make test`, which spares the optimised build of the tools' dependencies.
+# With SERVER=debug the server is that of `make test` too.
 TOOLS := release
 SERVER := release
 .PHONY: programs

@@ -24,7 +24,7 @@ package final class HTTPTransport: Sendable {
     private static let connectTimeout: TimeAmount = .seconds(10)
 
     private let tls: ClientTLS
-    private let idle: IdleConnections = IdleConnections()
+    private let idle: KeptConnections = KeptConnections()
 
     /// Creates a transport that trusts the CAs that `environment` names, or else those of the system.
     /// - Parameter usesTLS: whether any request will use TLS. If not, the machine needs no CA certificates.
@@ -66,13 +66,13 @@ package final class HTTPTransport: Sendable {
             head.headers.replaceOrAdd(name: "content-length", value: "\(body.count)")
         }
         let exchange: HTTPExchange = HTTPExchange(head: head, body: body, answerBytes: answerBytes)
-        let opened: EventLoopFuture<IdleConnections.Connection> =
+        let opened: EventLoopFuture<KeptConnections.Connection> =
             idle.take(to: origin.url).map { $0.channel.eventLoop.makeSucceededFuture($0) }
             ?? connect(to: parts, usesTLS: origin.scheme == "https")
         do {
             let ended: EventLoopFuture<Void> = opened.flatMap { $0.channel.writeAndFlush(exchange) }
             try Self.wait(for: ended, of: exchange, silence: silence, limit: limit)
-            let connection: IdleConnections.Connection = try opened.wait()
+            let connection: KeptConnections.Connection = try opened.wait()
             if exchange.state.withLock({ $0.isConnectionReusable }) {
                 idle.keep(connection, to: origin.url)
             } else {
@@ -101,7 +101,7 @@ package final class HTTPTransport: Sendable {
 
     /// Opens a connection, directly or through the process's proxy. With TLS, the future succeeds only after the server
     /// has passed the checks, so that no other server sees a signed request.
-    private func connect(to url: URLComponents, usesTLS: Bool) -> EventLoopFuture<IdleConnections.Connection> {
+    private func connect(to url: URLComponents, usesTLS: Bool) -> EventLoopFuture<KeptConnections.Connection> {
         let loop: any EventLoop = MultiThreadedEventLoopGroup.singleton.next()
         let host: String = url.host?.filter { !"[]".contains($0) } ?? ""
         let port: Int = url.port ?? (usesTLS ? 443 : 80)
@@ -110,7 +110,7 @@ package final class HTTPTransport: Sendable {
         return ready.flatMap {
             ClientBootstrap(group: loop).connectTimeout(Self.connectTimeout)
                 .dial(host, port: port, on: loop, for: usesTLS ? .https : nil)
-        }.flatMap { [tls] (channel: any Channel) -> EventLoopFuture<IdleConnections.Connection> in
+        }.flatMap { [tls] (channel: any Channel) -> EventLoopFuture<KeptConnections.Connection> in
             // Otherwise the kernel buffers megabytes at once, and a slow upload looks stalled while it sends them.
             channel.limitUnsentBytes()
             let verified: EventLoopPromise<Void> = loop.makePromise()
@@ -123,7 +123,7 @@ package final class HTTPTransport: Sendable {
             return verified.futureResult.flatMapThrowing {
                 try channel.pipeline.syncOperations.addHTTPClientHandlers()
                 try channel.pipeline.syncOperations.addHandler(HTTPExchangeHandler())
-                return IdleConnections.Connection(channel: channel)
+                return KeptConnections.Connection(channel: channel)
             }.flatMapErrorThrowing { error in
                 channel.close(promise: nil)
                 throw error

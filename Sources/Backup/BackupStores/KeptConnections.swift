@@ -2,7 +2,7 @@ internal import NIOCore
 internal import Synchronization
 
 /// Keeps HTTP connections open between requests, by their origin. Usable from any thread.
-final class IdleConnections: Sendable {
+final class KeptConnections: Sendable {
     struct Connection: Sendable {
         let channel: any Channel
         let opened: ContinuousClock.Instant = .now

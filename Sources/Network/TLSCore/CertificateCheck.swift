@@ -7,6 +7,7 @@ internal import NIOSSL
 package struct CertificateCheck: Sendable {
     private let commonNames: [String]
     private let hostNames: [String]
+    /// The check for revocations, at the handshake and afterwards. It is nil for a client without a listener.
     package let revoked: RevocationWatch?
     /// The DNS resolver for matching a certificate to the peer's address, or nil if the two need not match.
     private let names: NameService?
